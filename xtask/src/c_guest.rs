@@ -6,11 +6,12 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, bail};
+use shardloom_harness::artefacts;
 use wit_bindgen_core::Files;
 use wit_component::ComponentEncoder;
 use wit_parser::Resolve;
 
-use crate::debian;
+use crate::test::suite::Skips;
 use crate::wasm_target::{repository, run, succeeds, tools};
 
 /// The WIT world of C shard handlers.
@@ -46,12 +47,11 @@ pub(crate) fn build(source: &Path, world: &str, flags: &[&str], work: &Path) -> 
     ComponentEncoder::default().validate(true).module(&core)?.encode()
 }
 
-/// Runs the tests of the SDK and its example. `program` provides `shardloom world`.
-pub(crate) fn test(program: &Path) -> Result<()> {
+/// Runs the tests of the SDK and its example.
+pub(crate) fn test() -> Result<Skips> {
     let work = tempfile::tempdir().context("a directory for the bindings")?;
     if !has_sanitizers(work.path())? {
-        eprintln!("the tests in C are left out: no compiler with the address sanitizer is here");
-        return Ok(());
+        return Ok(vec!["all tests: the C compiler has no address sanitizer".to_owned()]);
     }
     for world in [SHARD_HANDLER, HTTP] {
         write_bindings(&repository().join("wit"), world, work.path())?;
@@ -60,9 +60,9 @@ pub(crate) fn test(program: &Path) -> Result<()> {
     for file in [None, Some("examples/rate-limiter/limiter_test.c")] {
         let mut tests = Command::new(repository().join("sdk/c/test.sh"));
         tests.current_dir(repository()).args(file);
-        run(tests.env("WIT_BINDINGS", work.path()).env("SHARDLOOM_BIN", program))?;
+        run(tests.env("WIT_BINDINGS", work.path()).env("SHARDLOOM_BIN", artefacts::binary()?))?;
     }
-    Ok(())
+    Ok(Skips::new())
 }
 
 /// Returns whether the compiler that `test.sh` uses can link a program with sanitizers.
@@ -123,7 +123,7 @@ impl Zig {
 
     fn fetch(&self) -> Result<()> {
         if !succeeds(Command::new(&self.python).args(["-m", "pip", "--version"])) {
-            debian::install("python3-pip").context("the C guests need Python's pip")?;
+            bail!("the C guests need Python's pip: install it, or run `cargo xtask test --install-packages`");
         }
         let target = self.package.as_ref().context("zig of our own has a place")?;
         eprintln!("fetching {ZIG_PACKAGE}, the C compiler for guests");

@@ -7,6 +7,8 @@ use anyhow::{Context, Result};
 use shardloom_harness::artefacts;
 
 use crate::guest_build::{self, BuildStatus};
+use crate::test::runner;
+use crate::test::suite::Skips;
 use crate::wasm_target::{repository, run, succeeds, tools};
 
 /// The PyPI package of the compiler.
@@ -29,12 +31,10 @@ pub(crate) fn build(project: &Path, name: &str, out: &Path) -> Result<BuildStatu
 }
 
 /// Runs the tests of the SDK.
-pub(crate) fn test(program: &Path) -> Result<()> {
-    let mut go = Command::new("go");
-    go.current_dir(repository().join("sdk/go"))
-        .args(["test", "-count=1", "./..."])
-        .env("SHARDLOOM_BIN", program);
-    run(with_go(&mut go)?)
+pub(crate) fn test() -> Result<Skips> {
+    let mut go = runner::command("go", "sdk/go")?;
+    with_go(&mut go)?.args(["test", "-v", "-count=1", "./..."]);
+    runner::run(go)
 }
 
 /// Installs the compiler if it is missing, and returns its `bin` directory.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 /// The result of a guest build.
-pub(crate) enum BuildStatus {
+pub enum BuildStatus {
     /// The component is at its output path.
     Component,
     /// The language's tools are not installed. The text names them and says how to install them.
@@ -13,7 +13,7 @@ pub(crate) enum BuildStatus {
 }
 
 /// Returns whether a component is newer than all its sources.
-pub(crate) fn is_newer(component: &Path, sources: &[PathBuf]) -> bool {
+pub fn is_newer(component: &Path, sources: &[PathBuf]) -> bool {
     let newest = sources.iter().filter_map(|source| newest(source)).max();
     let modified_at = fs::metadata(component).and_then(|modified_at| modified_at.modified()).ok();
     modified_at.is_some() && modified_at > newest

@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::foreign_guest::FOREIGN_GUESTS;
 use crate::guest_build::BuildStatus;
+use crate::test::Tier;
 use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
@@ -44,13 +45,13 @@ const RUST_GUESTS: [&str; 30] = [
     "word-count",
 ];
 
-/// Rust components that each have their own workspace, as a user's project would: the directory and the
-/// component name.
-const STANDALONE_GUESTS: [(&str, &str); 4] = [
-    ("examples/inventory", "inventory"),
-    ("examples/url-shortener", "url-shortener"),
-    ("sdk/rust/conformance", "conformance-rust"),
-    ("sdk/rust/conformance-http", "conformance-http-rust"),
+/// Rust components that each have their own workspace, as a user's project would: the directory, the
+/// component name, and the first tier whose tests need it.
+const STANDALONE_GUESTS: [(&str, &str, Tier); 4] = [
+    ("examples/inventory", "inventory", Tier::Ci),
+    ("examples/url-shortener", "url-shortener", Tier::Quick),
+    ("sdk/rust/conformance", "conformance-rust", Tier::Ci),
+    ("sdk/rust/conformance-http", "conformance-http-rust", Tier::Ci),
 ];
 
 /// The C guests: a directory with one source file of the same name, its WIT world, and additional zig flags.
@@ -80,23 +81,32 @@ pub(crate) struct Guests {}
 
 impl Guests {
     pub(crate) fn run(self) -> Result<()> {
-        for path in build_all(&wasm_target::ensure()?)? {
+        for path in build_for(Tier::All, &wasm_target::ensure()?)? {
             println!("{}", path.display());
         }
         Ok(())
     }
 }
 
-/// Builds all guests that are out of date. Returns the paths of all components.
-pub(crate) fn build_all(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
+/// Builds the guests that the tests of a tier need. Returns the paths of the components.
+pub(crate) fn build_for(tier: Tier, toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
     check_list()?;
     // Run both in parallel, because most of their steps use a single core.
-    let (rust, other_guests) = parallel::join(|| build_rust_and_foreign(toolchain), build_other_languages)?;
+    let (rust, other_guests) =
+        parallel::join(|| build_rust_and_foreign(tier, toolchain), || build_other_languages(tier))?;
     Ok([rust, other_guests].concat())
 }
 
-fn build_rust_and_foreign(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
+fn build_rust_and_foreign(tier: Tier, toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
     let mut guests = build_rust(toolchain)?;
+    for (directory, name, first_tier) in STANDALONE_GUESTS {
+        if first_tier <= tier {
+            guests.extend(build_workspace(toolchain, &repository().join(directory), &[name])?);
+        }
+    }
+    if tier < Tier::All {
+        return Ok(guests);
+    }
     let (_, components, build) = directories()?;
     for guest in &FOREIGN_GUESTS {
         let name = guest.name;
@@ -106,7 +116,7 @@ fn build_rust_and_foreign(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
     Ok(guests)
 }
 
-fn build_other_languages() -> Result<Vec<PathBuf>> {
+fn build_other_languages(tier: Tier) -> Result<Vec<PathBuf>> {
     let mut guests = Vec::new();
     let (sources, components, build) = directories()?;
     for (name, world, flags) in C_GUESTS {
@@ -122,6 +132,9 @@ fn build_other_languages() -> Result<Vec<PathBuf>> {
         let component = c_guest::build(&source, c_guest::SHARD_HANDLER, &["-I", &include], &work)
             .with_context(|| format!("building examples/{name}"))?;
         guests.push(install(&components, name, &component)?);
+    }
+    if tier < Tier::Ci {
+        return Ok(guests);
     }
     for (name, module) in PYTHON_EXAMPLES {
         let module = repository().join("examples").join(name).join(module);
@@ -151,16 +164,17 @@ fn build_example(
     }
 }
 
-/// Builds only the Rust guests, which need no C compiler. Returns the paths of the components.
-pub(crate) fn build_rust(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
-    let mut guests = build_workspace(toolchain, &repository().join("guests"), &RUST_GUESTS)?;
-    for (directory, name) in STANDALONE_GUESTS {
-        guests.extend(build_workspace(toolchain, &repository().join(directory), &[name])?);
-    }
-    Ok(guests)
+/// Builds the members of the `guests/` workspace. Returns the paths of the components.
+pub fn build_rust(toolchain: &Toolchain) -> Result<Vec<PathBuf>> {
+    build_workspace(toolchain, &repository().join("guests"), &RUST_GUESTS)
 }
 
-/// Builds the Cargo workspace in `sources`, and installs the components with these names.
+/// Builds one member of the `guests/` workspace.
+pub(crate) fn build_one(toolchain: &Toolchain, name: &str) -> Result<()> {
+    build_workspace(toolchain, &repository().join("guests").join(name), &[name]).map(drop)
+}
+
+/// Builds the Cargo workspace or package in `sources`, and installs the components with these names.
 pub(crate) fn build_workspace(toolchain: &Toolchain, sources: &Path, names: &[&str]) -> Result<Vec<PathBuf>> {
     let (_, components, build) = directories()?;
     let mut cargo = toolchain.cargo();

@@ -7,6 +7,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result};
 
 use crate::guest_build::{self, BuildStatus};
+use crate::test::runner;
+use crate::test::suite::Skips;
 use crate::wasm_target::{repository, run, succeeds, tools};
 
 /// The Python client's optional dependency, as in its `pyproject.toml`.
@@ -40,29 +42,22 @@ pub(crate) fn build(module: &Path, out: &Path) -> Result<BuildStatus> {
     Ok(BuildStatus::Component)
 }
 
-/// Runs the SDK's tests, with the test packages and the compiler if pip is available. The tests find
-/// `program` on `PATH`.
-pub(crate) fn test(program: &Path) -> Result<()> {
-    let mut programs: Vec<PathBuf> = program.parent().map(Path::to_path_buf).into_iter().collect();
-    let mut tests = Command::new("python3");
-    if has_pip() {
-        let (compiler, packages) = (compiler()?, tools()?.join(PACKAGES.join("+")));
-        if !packages.join("flask").exists() {
-            install(&PACKAGES, &packages)?;
-        }
-        let test_tools = tools()?.join([MYPY, WEBSOCKETS].join("+"));
-        if !test_tools.join("mypy").exists() {
-            install(&[MYPY, WEBSOCKETS], &test_tools)?;
-        }
-        programs.push(compiler.join("bin"));
-        let modules = std::env::join_paths([compiler, packages, test_tools]);
-        tests.env("PYTHONPATH", modules.context("the path of modules")?);
-    } else {
-        eprintln!("the tests with Flask are left out: pip is not here");
+/// Runs the SDK's tests.
+pub(crate) fn test() -> Result<Skips> {
+    let compiler = compiler()?;
+    let packages = tools()?.join(PACKAGES.join("+"));
+    if !packages.join("flask").exists() {
+        install(&PACKAGES, &packages)?;
     }
-    tests.current_dir(repository().join("sdk/python"));
+    let test_tools = tools()?.join([MYPY, WEBSOCKETS].join("+"));
+    if !test_tools.join("mypy").exists() {
+        install(&[MYPY, WEBSOCKETS], &test_tools)?;
+    }
+    let mut tests = runner::command("python3", "sdk/python")?;
+    tests.env("PATH", path_with(vec![compiler.join("bin")])?);
+    tests.env("PYTHONPATH", std::env::join_paths([compiler, packages, test_tools])?);
     tests.args(["-m", "unittest", "discover", "--quiet", "tests"]);
-    run(tests.env("PATH", path_with(programs)?).env("PYTHONDONTWRITEBYTECODE", "1"))
+    runner::run(tests)
 }
 
 fn has_pip() -> bool {

@@ -9,20 +9,20 @@ use anyhow::{Context, Result, bail};
 use shardloom_harness::artefacts;
 
 /// A command to run in the repository root.
-pub(crate) struct CommandStep {
+pub struct CommandStep {
     command: Command,
     label: String,
 }
 
 /// Returns a step for the cargo that runs this program.
-pub(crate) fn cargo<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> CommandStep {
+pub fn cargo<S: AsRef<OsStr>>(arguments: impl IntoIterator<Item = S>) -> CommandStep {
     let mut command = artefacts::cargo();
     command.args(arguments);
     CommandStep::new(command, "cargo")
 }
 
 /// Returns a step for any program.
-pub(crate) fn program<S: AsRef<OsStr>>(
+pub fn program<S: AsRef<OsStr>>(
     name: impl AsRef<OsStr>,
     arguments: impl IntoIterator<Item = S>,
 ) -> CommandStep {
@@ -40,19 +40,19 @@ impl CommandStep {
     }
 
     /// Sets an environment variable.
-    pub(crate) fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
+    pub fn env(mut self, name: &str, value: impl AsRef<OsStr>) -> Self {
         self.command.env(name, value);
         self
     }
 
     /// Sets the working directory, which defaults to the repository root.
-    pub(crate) fn directory(mut self, directory: &Path) -> Self {
+    pub fn directory(mut self, directory: &Path) -> Self {
         self.command.current_dir(directory);
         self
     }
 
     /// Runs the command and shows its output. Fails if it cannot start or exits with a non-zero code.
-    pub(crate) fn run(mut self) -> Result<()> {
+    pub fn run(mut self) -> Result<()> {
         eprintln!("==> {}", self.label);
         let started = Instant::now();
         let status = self.command.status().with_context(|| self.label.clone())?;
@@ -64,25 +64,29 @@ impl CommandStep {
     }
 
     /// Runs the command silently, and returns whether it exited with code 0.
-    pub(crate) fn succeeds(mut self) -> bool {
+    pub fn succeeds(mut self) -> bool {
         let status = self.command.stdout(Stdio::null()).stderr(Stdio::null()).status();
         status.is_ok_and(|status| status.success())
     }
 }
 
-/// Builds the `shardloom` binary in the same profile as this program, or for release, and returns its path.
-pub(crate) fn build_binary(release: bool) -> Result<PathBuf> {
+/// Builds a binary of the workspace exactly as the tests do, and returns its path.
+pub fn build_debug(name: &str) -> Result<PathBuf> {
+    // The example selects the tests' dependency features. See `xtask/Cargo.toml`.
+    build(&["--workspace", "--bin", name, "--example", "xtask"]).map(|target| target.join("debug").join(name))
+}
+
+/// Builds the `shardloom` binary as `cargo install` does, and returns its path.
+pub fn build_release() -> Result<PathBuf> {
+    build(&["--release", "--package", "shardloom"]).map(|target| target.join("release/shardloom"))
+}
+
+/// Builds into this program's target directory, and returns that directory.
+fn build(arguments: &[&str]) -> Result<PathBuf> {
     let profile = artefacts::profile_directory()?;
-    let target = profile.parent().context("this program is in no target directory")?;
-    // Use the features of the whole workspace, so that the dependencies built for the tests are reused.
-    let mut arguments: Vec<&OsStr> =
-        ["build", "--locked", "--workspace", "--bin", "shardloom", "--target-dir"].map(OsStr::new).into();
-    arguments.push(target.as_os_str());
-    if release {
-        arguments.push(OsStr::new("--release"));
-    }
-    cargo(arguments).run()?;
-    Ok(target.join(if release { "release" } else { "debug" }).join("shardloom"))
+    let target = profile.parent().context("this program is not in a target directory")?;
+    cargo(["build", "--locked"].iter().chain(arguments)).env("CARGO_TARGET_DIR", target).run()?;
+    Ok(target.to_owned())
 }
 
 #[cfg(test)]

@@ -25,7 +25,7 @@ const DEBIAN_PACKAGES: [&str; 3] = ["rustc-web", "cargo-web", "rust-web-src"];
 
 /// The toolchain that compiles guests.
 #[derive(Debug)]
-pub(crate) struct Toolchain {
+pub struct Toolchain {
     cargo: PathBuf,
     /// The compiler, if it is not cargo's default.
     rustc: Option<PathBuf>,
@@ -68,7 +68,7 @@ impl Toolchain {
 }
 
 /// Finds or installs a toolchain that compiles to WebAssembly.
-pub(crate) fn ensure() -> Result<Toolchain> {
+pub fn ensure() -> Result<Toolchain> {
     let rustc = PathBuf::from("rustc");
     let linkers = PathBuf::from(output(Command::new(&rustc).args(["--print", "sysroot"]))?)
         .join("lib/rustlib")
@@ -156,7 +156,7 @@ fn install_debian_packages() -> Result<()> {
     })
 }
 
-fn apt_get() -> Command {
+pub(crate) fn apt_get() -> Command {
     let mut command = Command::new("apt-get");
     command.env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
     command.args(["-o", "DPkg::Lock::Timeout=600", "-o", "Acquire::Retries=3"]);
@@ -217,19 +217,19 @@ panic = "abort"
 "#;
 
 /// Returns `target/tools`, the directory for tools that xtask builds or downloads.
-pub(crate) fn tools() -> Result<PathBuf> {
+pub fn tools() -> Result<PathBuf> {
     let directory = repository().join("target/tools");
     fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
     Ok(directory)
 }
 
 /// Returns the repository root.
-pub(crate) fn repository() -> &'static Path {
+pub fn repository() -> &'static Path {
     let manifest_directory = Path::new(env!("CARGO_MANIFEST_DIR"));
     manifest_directory.parent().unwrap_or(manifest_directory)
 }
 
-pub(crate) fn host_triple(rustc: &Path) -> Result<String> {
+pub fn host_triple(rustc: &Path) -> Result<String> {
     let text = output(Command::new(rustc).arg("-vV"))?;
     let triple = text.lines().find_map(|line| line.strip_prefix("host: ")).map(str::to_owned);
     triple.context("`rustc -vV` names no host")
@@ -243,20 +243,20 @@ fn remove(directory: &Path) -> Result<()> {
 }
 
 /// Runs a command silently, and returns whether it succeeded.
-pub(crate) fn succeeds(command: &mut Command) -> bool {
+pub fn succeeds(command: &mut Command) -> bool {
     let quiet_command = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     quiet_command.status().is_ok_and(|status| status.success())
 }
 
 /// Runs a command that must succeed.
-pub(crate) fn run(command: &mut Command) -> Result<()> {
+pub fn run(command: &mut Command) -> Result<()> {
     let status = command.status().with_context(|| format!("starting {command:?}"))?;
     ensure!(status.success(), "{command:?} failed: {status}");
     Ok(())
 }
 
 /// Runs a command that must succeed, and returns its output without trailing whitespace.
-pub(crate) fn output(command: &mut Command) -> Result<String> {
+pub fn output(command: &mut Command) -> Result<String> {
     let output = command.output().with_context(|| format!("starting {command:?}"))?;
     if !output.status.success() {
         bail!("{command:?} failed: {}\n{}", output.status, String::from_utf8_lossy(&output.stderr));

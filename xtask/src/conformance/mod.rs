@@ -31,6 +31,7 @@ use self::client::HandlerClient;
 use self::languages::{CLASS_LANGUAGES, GuestBuild, LANGUAGES};
 use self::results::{Column, Table};
 use self::style::WorkloadStyle;
+use crate::test::suite::Skips;
 use crate::wasm_target::Toolchain;
 use crate::{step, wasm_target};
 
@@ -57,13 +58,13 @@ impl Conformance {
         let toolchain = wasm_target::ensure()?;
         // Some guests are built with the `shardloom` binary.
         if std::env::var_os("SHARDLOOM_BIN").is_none() {
-            artefacts::use_binary(step::build_binary(false)?);
+            artefacts::use_binary(step::build_debug("shardloom")?);
         }
         let is_selected =
             |name: &str| self.language.is_empty() || self.language.iter().any(|selected| selected == name);
         let guests = build(&toolchain, |name| !self.classes && is_selected(name), is_selected)?;
-        if let (true, Some(missing)) = (self.all, &guests.missing) {
-            bail!("{missing}");
+        if self.all && !guests.skips.is_empty() {
+            bail!("{}", guests.skips.join("; "));
         }
         run_suites(&guests)
     }
@@ -71,8 +72,10 @@ impl Conformance {
 
 /// Builds the guests in every language whose tools are installed, and runs the suites against them. The
 /// Python class takes long to build and compile, so it needs `include_all`.
-pub(crate) fn build_and_test(toolchain: &Toolchain, include_all: bool) -> Result<()> {
-    run_suites(&build(toolchain, |_| true, |name| include_all || name != "python")?)
+pub(crate) fn build_and_test(toolchain: &Toolchain, include_all: bool) -> Result<Skips> {
+    let guests = build(toolchain, |_| true, |name| include_all || name != "python")?;
+    run_suites(&guests)?;
+    Ok(guests.skips)
 }
 
 /// A built conformance guest.
@@ -86,8 +89,7 @@ struct ConformanceGuest {
 struct BuiltGuests {
     handlers: Vec<ConformanceGuest>,
     classes: Vec<ClassGuest>,
-    /// The missing tools of the last skipped language.
-    missing: Option<String>,
+    skips: Skips,
 }
 
 impl BuiltGuests {
@@ -101,8 +103,8 @@ impl BuiltGuests {
         match build.with_context(|| format!("the guest in {language} ({style})"))? {
             GuestBuild::Component(component) => Ok(Some(component)),
             GuestBuild::Missing(tools) => {
-                eprintln!("{language} ({style}) is left out: {tools}");
-                self.missing = Some(format!("{language}: {tools}"));
+                eprintln!("{language} ({style}) is skipped: {tools}");
+                self.skips.push(format!("{language} ({style}): {tools}"));
                 Ok(None)
             }
         }

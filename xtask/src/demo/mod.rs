@@ -47,8 +47,8 @@ pub(crate) struct Demo {
 impl Demo {
     pub(crate) fn run(self) -> Result<()> {
         let text = self.read_text()?;
-        guests::build_rust(&wasm_target::ensure()?)?;
-        artefacts::use_binary(step::build_binary(false)?);
+        guests::build_one(&wasm_target::ensure()?, WORKLOAD)?;
+        artefacts::use_binary(step::build_debug("shardloom")?);
 
         let is_interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {

@@ -8,7 +8,6 @@ mod damaged_states;
 mod failover;
 mod levels;
 mod limits;
-#[allow(dead_code, reason = "the bench `fifty` uses more of it")]
 mod many;
 mod partition;
 mod ports;

@@ -134,16 +134,6 @@ impl SharedRuntimeCluster {
         }
     }
 
-    /// Restarts all nodes from their disks, concurrently.
-    pub(crate) async fn start_all(&mut self) {
-        let start_futures = (0..self.nodes.len())
-            .map(|index| shardloom_cluster::start(self.options(index, StartMode::Restart)));
-        let started = futures::future::join_all(start_futures).await;
-        for (node, started) in self.nodes.iter_mut().zip(started) {
-            node.cluster = Some(started.unwrap());
-        }
-    }
-
     /// Waits until a node fails, and returns the error.
     pub(crate) async fn failed(&mut self, index: usize) -> ClusterError {
         let cluster = self.nodes[index].cluster.as_mut().expect("the node runs");

@@ -1,0 +1,24 @@
+//! The tests that CI runs for each guarantee. CI fails if one of them is renamed, deleted or skipped.
+
+pub(super) const TESTS: &[&str] = &[
+    // An acknowledged write survives a power loss, and the loss of a disk.
+    "injected_faults::acknowledged_writes_survive_power_loss",
+    "lost_disk::wiped_leader_rebuilds_under_load",
+    // No read is stale during a partition, or after an owner was paused.
+    "leases::site_partition_causes_no_stale_reads",
+    "failover::suspended_owner_never_serves_old_epoch",
+    "linearizability::linearizable_after_owner_suspension",
+    // Calls, messages and timers execute exactly once despite crashes.
+    "lost_replies::lost_reply_call_executes_once",
+    "messages::exactly_once_and_ordered_despite_crashes",
+    "timers::timers_fire_once_despite_crashes",
+    // A rolling upgrade fails no call and loses no state.
+    "upgrades::rolling_upgrade_fails_no_call",
+    "upgrades::stored_state::survives_rolling_upgrade",
+    // A crash during a migration loses nothing.
+    "migration::restarts_after_kill",
+    // The data and components of every release keep working.
+    "released_data_and_replies_stay_compatible",
+    "released_backups_restore",
+    "released_components_run",
+];

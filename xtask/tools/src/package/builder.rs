@@ -1,0 +1,134 @@
+//! Builds the static binary for packages, with profile-guided optimisation.
+//!
+//! The binary is built twice. The first build is instrumented and runs the [training
+//! workload](super::training). The compiler uses that profile to keep the code of a call together, so that
+//! more of it stays in the CPU caches.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use shardloom_harness::artefacts;
+use xtask::step::{self, CommandStep};
+use xtask::wasm_target::{output, succeeds};
+
+use super::binary::Architecture;
+use super::image::digest;
+use super::training;
+
+/// A C source that stops the static binary from loading the host's libraries for name resolution.
+const RESOLVER: &str = "xtask/package/resolver.c";
+
+/// Builds binaries for one architecture.
+pub(crate) struct BinaryBuilder {
+    architecture: Architecture,
+    /// The Rust target triple.
+    target: String,
+    /// Cargo's target directory.
+    directory: PathBuf,
+    /// The object file of [`RESOLVER`].
+    resolver: PathBuf,
+}
+
+impl BinaryBuilder {
+    pub(super) fn new(architecture: Architecture) -> Result<BinaryBuilder> {
+        let machine = architecture.machine();
+        let (compiler, target) = (architecture.tool("cc")?, format!("{machine}-unknown-linux-gnu"));
+        ensure!(
+            target_libdir(&target)?.exists() && succeeds(Command::new(&compiler).arg("--version")),
+            "this toolchain does not build for {}: run `rustup target add {target}`, and install {compiler} \
+             (Debian's gcc-{}-linux-gnu)",
+            architecture.name(),
+            machine.replace('_', "-"),
+        );
+        let directory = artefacts::workspace().join("target");
+        fs::create_dir_all(&directory).with_context(|| directory.display().to_string())?;
+        let resolver = directory.join(format!("resolver-{machine}.o"));
+        step::program(&compiler, ["-c", "-O2", RESOLVER, "-o", &resolver.display().to_string()]).run()?;
+        Ok(BinaryBuilder { architecture, target, directory, resolver })
+    }
+
+    pub(crate) fn native() -> Result<BinaryBuilder> {
+        Self::new(Architecture::native()?)
+    }
+
+    /// Builds a dynamically linked binary, and returns its path. It shares all libraries' compilation with
+    /// [`Self::build_plain`].
+    pub(crate) fn build_dynamic(&self) -> Result<PathBuf> {
+        self.rustc(&[]).run()?;
+        Ok(self.binary())
+    }
+
+    /// Builds a binary without a profile, and returns its path.
+    pub(crate) fn build_plain(&self) -> Result<PathBuf> {
+        self.cargo(None)?.run()?;
+        Ok(self.binary())
+    }
+
+    /// Builds a binary with a fresh profile, and returns its path. The binary must be able to run on this
+    /// machine.
+    pub(crate) fn build_with_profile(&self) -> Result<PathBuf> {
+        let merger = self.find_profdata()?;
+        let counts = self.directory.join("training");
+        self.cargo(Some(("generate", &counts)))?.env("SHARDLOOM_TRAINING", "1").run()?;
+        if counts.exists() {
+            fs::remove_dir_all(&counts).with_context(|| counts.display().to_string())?;
+        }
+        training::run(&self.binary()).context("the training has failed; --no-training builds without it")?;
+        let merged_profile = self.directory.join("training.profdata");
+        step::program(
+            merger,
+            ["merge".as_ref(), "-o".as_ref(), merged_profile.as_os_str(), counts.as_os_str()],
+        )
+        .run()?;
+        // Cargo tracks a profile by its file name, not its contents.
+        let profile = counts.join(digest(&fs::read(&merged_profile)?)).with_extension("profdata");
+        fs::rename(&merged_profile, &profile).with_context(|| profile.display().to_string())?;
+        self.cargo(Some(("use", &profile)))?.run()?;
+        Ok(self.binary())
+    }
+
+    /// Returns the path of `llvm-profdata`, which must come from the compiler's own LLVM.
+    pub(crate) fn find_profdata(&self) -> Result<PathBuf> {
+        let merger = target_libdir(&self.target)?.with_file_name("bin/llvm-profdata");
+        ensure!(
+            merger.exists() || succeeds(Command::new("rustup").args(["component", "add", "llvm-tools"])),
+            "the training needs llvm-profdata: run `rustup component add llvm-tools`, or give --no-training"
+        );
+        Ok(merger)
+    }
+
+    /// Returns the build step. `profile` is the mode (`generate` or `use`) and the profile's path.
+    fn cargo(&self, profile: Option<(&str, &Path)>) -> Result<CommandStep> {
+        let link_resolver = format!("-Clink-arg={}", self.resolver.display());
+        let mut build = self.rustc(&["-Ctarget-feature=+crt-static", &link_resolver]);
+        if let Some((verb, path)) = profile {
+            build = build.env("CARGO_ENCODED_RUSTFLAGS", format!("-Cprofile-{verb}={}", path.display()));
+        }
+        if self.architecture != Architecture::native()? {
+            let linker = format!("CARGO_TARGET_{}_LINKER", self.target.to_uppercase().replace('-', "_"));
+            build = build.env(&linker, self.architecture.tool("cc")?);
+        }
+        Ok(build)
+    }
+
+    /// Returns a release build whose `flags` apply only to the binary's own crate.
+    fn rustc(&self, flags: &[&str]) -> CommandStep {
+        let args = ["rustc", "--release", "--locked", "--package", "shardloom", "--bin", "shardloom"];
+        // With an explicit target, the flags of a profile do not apply to build scripts.
+        step::cargo([&args[..], &["--target", &self.target, "--"], flags].concat())
+            .env("CARGO_TARGET_DIR", &self.directory)
+            // Packages do not include debug information.
+            .env("CARGO_PROFILE_RELEASE_DEBUG", "false")
+    }
+
+    fn binary(&self) -> PathBuf {
+        self.directory.join(&self.target).join("release/shardloom")
+    }
+}
+
+/// Returns the directory of a target's standard library, which exists only if the target is installed.
+fn target_libdir(target: &str) -> Result<PathBuf> {
+    Ok(output(Command::new("rustc").args(["--print", "target-libdir", "--target", target]))?.into())
+}
