@@ -1,6 +1,7 @@
 //! Probes for the system features that faults need. A test that needs a missing feature is skipped with a
 //! message.
 
+use std::fmt::Display;
 use std::io::Write;
 
 use anyhow::Result;
@@ -14,6 +15,13 @@ use crate::tool::run;
 
 /// The size of the file systems used for probing.
 const PROBE_BYTES: u64 = 8 << 20;
+
+/// Reports that a test, or a part of it, cannot run. `cargo xtask test` counts these lines.
+pub fn skip(reason: impl Display) {
+    let line = format!("skipped: {}\n", reason.to_string().trim().replace('\n', " "));
+    // Write to the stream directly, because the test runner captures the `eprintln!` output of passing tests.
+    let _ = std::io::stderr().write_all(line.as_bytes());
+}
 
 /// A system feature that only some machines have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,13 +50,24 @@ impl Capability {
     pub fn all_available(capabilities: &[Capability]) -> bool {
         for capability in capabilities {
             if let Err(error) = capability.probe() {
-                // Write to the stream directly, because the test runner captures the `eprintln!` output of
-                // passing tests.
-                let _ = writeln!(std::io::stderr(), "skipped, this machine has no {capability:?}: {error:#}");
+                skip(format_args!("cannot use {}: {error:#}", capability.name()));
                 return false;
             }
         }
         true
+    }
+
+    fn name(self) -> &'static str {
+        match self {
+            Capability::Namespaces => "network namespaces",
+            Capability::NameServer => "a DNS server",
+            Capability::Tmpfs => "tmpfs mounts",
+            Capability::Images => "loop mounts",
+            Capability::Proxies => "nginx, HAProxy and Caddy",
+            Capability::H2spec => "h2spec",
+            Capability::Autobahn => "Autobahn",
+            Capability::Compiler => "a C compiler",
+        }
     }
 
     fn probe(self) -> Result<()> {

@@ -117,7 +117,9 @@ impl Cluster {
             ensure!(views.windows(2).all(|pair| pair[0] == pair[1]), "the nodes' views differ");
             let view = views.into_iter().next().context("no node is running")?;
             ensure!(view.iter().all(|shard| shard.state == ShardState::Served), "not all shards are served");
-            check_voter_count(&self.status(self.first_running()?)?)?;
+            let status = self.status(self.first_running()?)?;
+            self.check_stops_noticed(&status)?;
+            check_voter_count(&status)?;
             match &previous_view {
                 Some((stable_since, last_view)) if *last_view == view => {
                     ensure!(
@@ -220,6 +222,18 @@ impl Cluster {
         self.nodes[index].kill()
     }
 
+    /// Kills a node once it owns a shard, and waits until the other nodes have taken over.
+    pub fn fail_over(&mut self, index: usize, timeout: Duration) -> Result<()> {
+        let id = self.id_of(index)?;
+        until("the victim to own a shard", timeout, || {
+            let shards = self.shards(index)?;
+            ensure!(shards.iter().any(|shard| shard.owner.as_ref() == Some(&id)), "node {index} owns none");
+            Ok(())
+        })?;
+        self.kill(index)?;
+        self.wait_until_served(timeout)
+    }
+
     /// Pauses a node with SIGSTOP.
     pub fn pause(&self, index: usize) -> Result<()> {
         self.nodes[index].pause()
@@ -271,6 +285,11 @@ impl Cluster {
         index.with_context(|| format!("no node at {http}"))
     }
 
+    /// Returns the index of the node that executed a call.
+    pub fn owner_of(&self, reply: &Reply) -> Result<usize> {
+        self.index_of(&reply.owner_and_epoch().context("the reply names no owner")?.node)
+    }
+
     /// Returns a node's ID. Fails if the node is not a member.
     pub fn id_of(&self, index: usize) -> Result<String> {
         let http = self.nodes[index].addresses.http.to_string();
@@ -287,16 +306,35 @@ impl Cluster {
         })
     }
 
-    /// Waits until every running node reports that all shards are served. Fails early if a node exits.
+    /// Waits until every running node reports that all shards are served, and that all stopped members are
+    /// unreachable. Fails early if a node exits.
     pub fn wait_until_served(&mut self, timeout: Duration) -> Result<()> {
         until("all shards to be served", timeout, || {
             self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             for node in self.running() {
-                let totals = self.status(node.index)?.shards;
+                let status = self.status(node.index)?;
+                self.check_stops_noticed(&status)
+                    .with_context(|| format!("the status of node {}", node.index))?;
+                let totals = status.shards;
                 ensure!(totals.all_served(), "node {} reports {totals:?}", node.index);
             }
             Ok(())
         })
+    }
+
+    /// Checks that `status` reflects every stopped member. A cluster can look healthy until that member's
+    /// lease expires.
+    fn check_stops_noticed(&self, status: &Status) -> Result<()> {
+        for member in &status.nodes {
+            // A later node may have taken over the address.
+            let process = self.nodes.iter().rfind(|node| node.addresses.http.to_string() == member.http);
+            if process.is_some_and(|process| !process.is_started()) {
+                let is_down =
+                    matches!(member.state, NodeState::Silent | NodeState::Pending | NodeState::Removed);
+                ensure!(is_down && member.shards_owned == 0, "a stopped node is reported as {member:?}");
+            }
+        }
+        Ok(())
     }
 
     /// Waits until every running node reports `count` live members. Fails early if a node exits.

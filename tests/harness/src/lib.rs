@@ -5,7 +5,7 @@
 //! - [`cluster`]: starts and kills nodes, and sends requests to them.
 //! - [`options`]: cluster configuration.
 //! - [`process`]: one node's process and log.
-//! - `compile_cache`: a compilation cache shared by all test clusters.
+//! - [`compile_cache`]: compiled code that all tests share.
 //! - [`http`]: an HTTP client for the node API.
 //! - [`epoch_checker`]: checks that replies agree on owners and epochs.
 //! - [`command_line`]: runs the CLI; `cluster_cli` runs it against a cluster.
@@ -52,7 +52,7 @@ pub mod clients;
 pub mod cluster;
 mod cluster_cli;
 pub mod command_line;
-mod compile_cache;
+pub mod compile_cache;
 pub mod crash_points;
 pub mod damage;
 pub mod delay;

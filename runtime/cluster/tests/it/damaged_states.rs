@@ -231,11 +231,23 @@ async fn running_owner_repairs_the_damage_that_a_read_finds() {
 async fn idle_shard_drops_deleted_values_from_its_log() {
     let options = StateOptions { expire_every: Duration::from_millis(200), ..eager() };
     let mut cluster = TestCluster::start_with(1, 1, Timing::DEFAULT, options).await;
-    cluster.write(ShardId(0), 1, &[("kept", Some("a value")), ("gone", Some("the secret"))]).await;
-    cluster.write(ShardId(0), 2, &[("gone", None)]).await;
-    let segments = || files(&cluster.data(0).join("wal"), "wal");
+    let wal = cluster.data(0).join("wal");
+    let has_secret = |segments: &[PathBuf]| segments.iter().any(|file| !find(file, "the secret").is_empty());
+    // On a busy machine, the entries can expire before the scan finds them.
+    for attempt in 1.. {
+        assert!(attempt <= 20, "the deleted value was never seen in the log");
+        cluster
+            .write(ShardId(0), 2 * attempt, &[("kept", Some("a value")), ("gone", Some("the secret"))])
+            .await;
+        cluster.write(ShardId(0), 2 * attempt + 1, &[("gone", None)]).await;
+        if has_secret(&files(&wal, "wal")) {
+            break;
+        }
+    }
     until("the log has dropped the value", || {
-        segments().iter().all(|file| find(file, "the secret").is_empty())
+        // A scan can miss an entry that is being moved out of an expired segment.
+        let segments = files(&wal, "wal");
+        !has_secret(&segments) && segments == files(&wal, "wal")
     })
     .await;
     cluster.close(0).await;

@@ -16,7 +16,7 @@ use shardloom_control::operations::SetSettings;
 use shardloom_control::{Addresses, Author, ControlCommand, JoinPolicy, Setting};
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::digest::Digest;
-use shardloom_sharding::ids::{Position, ShardId, Term};
+use shardloom_sharding::ids::{NodeId, Position, ShardId, Term};
 use shardloom_sharding::protocol::leader::SizeReports;
 use shardloom_sharding::protocol::timing::Timing;
 use shardloom_store::{SpaceWatermarks, WalOptions};
@@ -62,6 +62,8 @@ struct NodeSlot {
     peer: SocketAddr,
     gossip: SocketAddr,
     running: Option<RunningNode>,
+    /// The node's ID, from when it stops until it restarts.
+    stopped_id: Option<NodeId>,
 }
 
 /// Handles to the running nodes, for calling them while other nodes start and stop.
@@ -147,6 +149,7 @@ impl NodeSlot {
             peer: next_address(),
             gossip: next_address(),
             running: None,
+            stopped_id: None,
         }
     }
 }
@@ -248,6 +251,7 @@ impl TestCluster {
         let started = runtime.spawn(shardloom_cluster::start_with(options, self.state)).await.unwrap();
         let cluster = started.unwrap();
         self.access.handles().insert(node, cluster.handle());
+        slot.stopped_id = None;
         slot.running = Some(RunningNode { runtime, cluster });
     }
 
@@ -266,6 +270,7 @@ impl TestCluster {
 
     /// Stops a node abruptly, as in a crash.
     pub(crate) async fn kill(&mut self, node: usize) {
+        self.slots[node].stopped_id = Some(self.handle(node).me());
         self.access.handles().remove(&node);
         let RunningNode { runtime, cluster } = self.slots[node].running.take().unwrap();
         runtime.spawn(async move { drop(cluster) }).await.unwrap();
@@ -274,6 +279,7 @@ impl TestCluster {
 
     /// Stops a node cleanly.
     pub(crate) async fn close(&mut self, node: usize) {
+        self.slots[node].stopped_id = Some(self.handle(node).me());
         self.access.handles().remove(&node);
         let RunningNode { runtime, cluster } = self.slots[node].running.take().unwrap();
         runtime.spawn(cluster.close()).await.unwrap();
@@ -333,8 +339,13 @@ impl TestCluster {
         self.access.owner(shard).await
     }
 
-    /// Waits until all shards are served.
+    /// Waits until every running node considers all stopped members unreachable, and all shards are served.
     pub(crate) async fn wait_until_served(&self) {
+        let has_noticed = |node| {
+            let unreachable = self.handle(node).status().read().unreachable;
+            self.slots.iter().filter_map(|slot| slot.stopped_id).all(|id| unreachable.contains(&id))
+        };
+        until("the stopped nodes are unreachable", || self.running().all(has_noticed)).await;
         until("all shards are served", || {
             (0..self.shards).all(|shard| self.served(ShardId(shard)).is_some())
         })

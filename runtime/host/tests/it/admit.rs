@@ -21,7 +21,7 @@ fn find_file(fixture: &Fixture, extension: &str) -> PathBuf {
 
 #[tokio::test]
 async fn admitted_component_survives_restart() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::uncached();
     let bytes = guest("word-count");
     let component_info = fixture.host.admit(&bytes).await.unwrap();
     assert_eq!(component_info.digest, Digest::compute(&bytes));
@@ -43,7 +43,7 @@ async fn admitted_component_survives_restart() {
 
 #[tokio::test]
 async fn lost_component_reuses_compiled_code() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::uncached();
     let bytes = guest("word-count");
     let digest = fixture.host.admit(&bytes).await.unwrap().digest;
     fs::remove_file(find_file(&fixture, "wasm")).unwrap();
@@ -57,7 +57,7 @@ async fn lost_component_reuses_compiled_code() {
 
 #[tokio::test]
 async fn exports_determine_world() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::uncached();
     for (name, world) in [
         ("word-count", World::ShardHandler),
         ("echo", World::ShardHandler),
@@ -73,7 +73,7 @@ async fn exports_determine_world() {
 
 #[tokio::test]
 async fn non_components_are_rejected() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::uncached();
     let core_module = b"\0asm\x01\0\0\0".to_vec();
     let empty_component = b"\0asm\x0d\0\x01\0".to_vec();
     fixture.load_component("echo").await;
@@ -107,7 +107,7 @@ async fn oversized_component_is_rejected() {
 
 #[tokio::test]
 async fn corrupt_components_are_rejected_or_harmless() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::uncached();
     let valid_bytes = guest("echo");
     for part in 1..12 {
         let error = fixture.host.admit(&valid_bytes[..valid_bytes.len() * part / 12]).await.unwrap_err();
@@ -134,7 +134,7 @@ async fn corrupt_components_are_rejected_or_harmless() {
 
 #[tokio::test]
 async fn corrupt_code_is_recompiled() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::uncached();
     let digest = fixture.load_component("word-count").await;
     let path = find_file(&fixture, "native");
     let mut code = fs::read(&path).unwrap();
@@ -150,7 +150,7 @@ async fn corrupt_code_is_recompiled() {
 
 #[tokio::test]
 async fn corrupt_component_is_detected_and_readmitted() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::uncached();
     let digest = fixture.load_component("word-count").await;
     fs::write(find_file(&fixture, "wasm"), b"damaged").unwrap();
     assert_eq!(fixture.host.admitted(&digest).await.unwrap(), None);

@@ -125,7 +125,7 @@ async fn missing_compiler_is_retryable() {
 
 #[tokio::test]
 async fn concurrent_admissions_succeed() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::uncached();
     let names = ["word-count", "echo", "by-tenant", "by-busy-time", "faulty"];
     let admissions = names.map(|name| fixture.load_component(name));
     futures::future::join_all(admissions).await;
@@ -150,7 +150,8 @@ fn artifact_path(fixture: &Fixture, digest: Digest, kind: &str) -> Option<PathBu
 
 #[tokio::test]
 async fn shared_functions_are_not_recompiled() {
-    let (fixture, other_fixture) = (Fixture::new(), Fixture::new());
+    let fixture = Fixture::uncached();
+    let other_fixture = Fixture::uncached();
     let functions = |digest| artifact_path(&fixture, digest, ".functions");
     let bytes = |digest| functions(digest).map_or(0, |path| fs::metadata(path).unwrap().len());
     let component = guest("faulty");

@@ -1,10 +1,10 @@
 //! A test host in a temporary directory, and helpers to load guests by name.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
+use shardloom_harness::{artefacts, compile_cache};
 use shardloom_host::Clock;
 use shardloom_host::Recipients;
 use shardloom_host::{
@@ -27,15 +27,13 @@ pub(crate) struct Fixture {
     /// The workloads that the guests may send messages to.
     pub(crate) recipients: Recipients,
     pub(crate) spans: SpanSink,
+    /// Whether guests that are loaded by name use the compile cache.
+    pub(crate) shares_code: bool,
 }
 
 /// Reads a guest's component.
 pub(crate) fn guest(name: &str) -> Vec<u8> {
-    let directory = std::env::var_os("SHARDLOOM_GUESTS")
-        .map_or_else(|| Path::new(env!("CARGO_MANIFEST_DIR")).join("../../target/guests"), PathBuf::from);
-    let path = directory.join(format!("{name}.wasm"));
-    std::fs::read(&path)
-        .unwrap_or_else(|error| panic!("{}: {error}; run `cargo xtask guests`", path.display()))
+    std::fs::read(artefacts::guest(name).unwrap()).unwrap()
 }
 
 pub(crate) fn compiler() -> Compiler {
@@ -74,6 +72,11 @@ impl Fixture {
         Fixture::with_options(|_| {})
     }
 
+    /// Creates a host that compiles every guest itself, for tests of compilation and of stored code.
+    pub(crate) fn uncached() -> Fixture {
+        Fixture { shares_code: false, ..Fixture::new() }
+    }
+
     pub(crate) fn with_options(change: impl FnOnce(&mut HostOptions)) -> Fixture {
         let directory = tempfile::tempdir().unwrap();
         let mut options = HostOptions::new(directory.path().join("components"), compiler());
@@ -86,11 +89,17 @@ impl Fixture {
             clock: Clock::default(),
             recipients: Recipients::default(),
             spans: SpanSink::default(),
+            shares_code: true,
         }
     }
 
     pub(crate) async fn load_component(&self, name: &str) -> Digest {
-        self.host.admit(&guest(name)).await.unwrap().digest
+        let component = guest(name);
+        let admit = Box::pin(async { self.host.admit(&component).await.unwrap().digest });
+        if !self.shares_code {
+            return admit.await;
+        }
+        compile_cache::with_component(&component, &self.directory.path().join("components"), &[], admit).await
     }
 
     pub(crate) async fn handler(&self, name: &str) -> PreparedHandler {

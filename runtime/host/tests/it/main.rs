@@ -33,9 +33,6 @@ mod log;
 mod needs_clock;
 mod newer_wasm;
 mod posted;
-#[path = "../../../../tests/harness/src/random.rs"]
-#[allow(dead_code, unreachable_pub, reason = "the harness exports it")]
-mod random;
 mod rate_limiter;
 mod room;
 mod scripted;

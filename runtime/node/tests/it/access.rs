@@ -51,6 +51,21 @@ async fn every_route_enforces_declared_role() {
     let deployer = create_token(&client, "ci", "deployer").await;
     assert_eq!(client.admin("DELETE", "/v1/admin/access/gone", b"").await.status, 200);
 
+    // These need a token, whatever the table declares.
+    for (method, path) in [
+        ("GET", "/v1/status"),
+        ("GET", "/v1/nodes"),
+        ("GET", "/v1/shards"),
+        ("GET", "/v1/endpoints"),
+        ("GET", "/v1/workloads"),
+        ("GET", "/metrics"),
+        ("POST", "/v1/admin/tokens"),
+        ("POST", "/v1/admin/step-down"),
+        ("GET", "/v1/admin/weigher"),
+    ] {
+        client.send(method, path, &[], b"").await.problem(401, "unauthenticated", "no");
+    }
+
     let table = table(cluster.server(0));
     let guarded_count = table.operations().iter().filter(|operation| operation.role.is_some()).count();
     assert!(guarded_count > 30, "too few guarded routes: {guarded_count}");

@@ -22,6 +22,7 @@ use crate::access::create_token;
 use crate::client::{Client, Reply, key_owned_by};
 use crate::guests::guest;
 use crate::test_cluster::{SHARDS, TestCluster, short_timeouts};
+use crate::wait::until;
 
 /// Deploys the guest that returns its caller's identity.
 async fn deploy(client: &Client, admission: Value) -> Reply {
@@ -186,23 +187,28 @@ async fn owner_authenticates_despite_stale_entry_node() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn jwt_rechecked_after_entry_node_catches_up() {
-    let (cluster, issuer) =
-        (TestCluster::start_with(2, Default::default(), short_timeouts()).await, Issuer::start());
-    let (client, entry, key) = (cluster.client(1), cluster.client(0), key_owned_by(&cluster, 1));
+    let cluster = TestCluster::start_with(2, Default::default(), short_timeouts()).await;
+    let issuer = Issuer::start();
+    let client = cluster.client(1);
+    let entry = cluster.client(0);
+    let key = key_owned_by(&cluster, 1);
     assert_eq!(deploy(&client, json!({})).await.status, 200);
     make_lagging(&cluster, 0);
     let callers = format!("jwt:{}", issuer.address);
     assert_eq!(deploy(&client, json!({ "callers": callers })).await.status, 200);
     let bearer = format!("Bearer {}", issuer.token(json!({})));
+    let forwarded = || cluster.server(0).metrics.calls_forwarded.get();
+    assert_eq!(forwarded(), 0);
     let mut calls = JoinSet::new();
     calls.spawn(async move {
         entry.call_with("w", &key, "caller", &[("authorization", bearer.as_str())], b"").await
     });
     // The owner rejects the forwarded call, because the entry node did not verify its token against the
     // issuer's keys.
-    sleep(Duration::from_millis(200)).await;
+    until("the lagging node has forwarded the call", || forwarded() > 0).await;
     cluster.set_lagging(&[]);
     assert_eq!(calls.join_next().await.unwrap().unwrap().text(), "jwt:ada");
+    assert!(forwarded() > 1, "the owner accepted the first attempt");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ use std::io::Write;
 use std::net::TcpStream;
 
 use shardloom::config::limits::Limits;
+use shardloom_harness::http::call_path;
 
 use crate::client::key_owned_by;
 use crate::test_cluster::{Link, TestCluster, long_timeouts};
@@ -52,6 +53,14 @@ async fn key_body_and_headers_round_trip() {
         assert!(reply.headers.get("shardloom-secret").is_none());
         assert_eq!(reply.header("content-type"), "application/octet-stream");
     }
+    cluster.client(0).deploy("word-count").await;
+    for key in ["a/b/c", "..", ".", "süß 蟹", "a?b=c#d", "100%", " ", "%2e%2e", "+"] {
+        let path = call_path("word-count", key, "add");
+        for (entry_node, total) in [(0, "1"), (1, "2")] {
+            let reply = cluster.client(entry_node).send("POST", &path, &[], b"1").await;
+            assert_eq!((reply.status, reply.text()), (200, total), "{key:?}");
+        }
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -74,6 +83,7 @@ async fn guest_fault_spares_next_call() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
     client.deploy("faulty").await;
+    client.deploy("word-count").await;
     for key in [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)] {
         for (method, status, code) in [
             ("trap", 500, "guest-trap"),
@@ -86,11 +96,22 @@ async fn guest_fault_spares_next_call() {
             assert_eq!(reply.header("shardloom-epoch"), epoch(&cluster, &key).to_string());
             let next = client.call("faulty", &key, "ok", b"alive").await;
             assert_eq!((next.status, next.text()), (200, "alive"), "after {method}");
+            assert_eq!(client.call("word-count", &key, "add", b"").await.status, 200, "after {method}");
         }
     }
-    // The guest's compiler determines whether its in-memory stack or the host's stack overflows first.
-    let reply = client.call("faulty", "k", "recurse", b"").await;
-    assert!(["guest-trap", "guest-limit"].contains(&reply.json()["code"].as_str().unwrap()), "{reply:?}");
+    // The guest's compiler and the machine's speed determine which limit these reach first.
+    for (method, other_outcome) in [
+        ("recurse", (500, "guest-trap")),
+        ("alloc", (500, "guest-trap")),
+        ("many-headers", (500, "guest-trap")),
+        ("log-flood", (504, "guest-timeout")),
+    ] {
+        let reply = client.call("faulty", "k", method, b"").await;
+        let (status, code) =
+            if reply.json()["code"] == "guest-limit" { (500, "guest-limit") } else { other_outcome };
+        reply.problem(status, code, "rolled-back");
+        assert_eq!(client.call("faulty", "k", "ok", b"alive").await.text(), "alive", "after {method}");
+    }
     assert_eq!(client.call("faulty", "k", "alloc-and-cope", b"").await.text(), "no room");
 }
 

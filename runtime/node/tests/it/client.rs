@@ -1,10 +1,12 @@
 //! A plain HTTP client, like the ones that callers use.
 
+use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 use shardloom::view::View;
+use shardloom_harness::compile_cache;
 
 use crate::guests::guest;
 use crate::test_cluster::{ADMIN_TOKEN, TestCluster};
@@ -41,21 +43,30 @@ impl Reply {
     }
 }
 
+/// The component directories of one node, and of its whole cluster.
+#[derive(Clone)]
+pub(crate) struct CodeDirectories {
+    pub(crate) own: PathBuf,
+    pub(crate) all: Vec<PathBuf>,
+}
+
 /// An HTTP client for one node.
 #[derive(Clone)]
 pub(crate) struct Client {
     base: String,
     agent: ureq::Agent,
+    /// If set, uploads use the compile cache.
+    code: Option<CodeDirectories>,
 }
 
 impl Client {
-    pub(crate) fn new(base: String) -> Client {
+    pub(crate) fn new(base: String, code: Option<CodeDirectories>) -> Client {
         let config = ureq::Agent::config_builder()
             .http_status_as_error(false)
             .max_redirects(0)
             .timeout_global(Some(Duration::from_secs(60)))
             .build();
-        Client { base, agent: config.into() }
+        Client { base, agent: config.into(), code }
     }
 
     /// Sends an arbitrary request.
@@ -106,7 +117,12 @@ impl Client {
     /// Uploads bytes and returns their digest.
     pub(crate) async fn upload(&self, bytes: &[u8]) -> String {
         let digest = sha256(bytes);
-        let reply = self.admin("PUT", &format!("/v1/components/{digest}"), bytes).await;
+        let path = format!("/v1/components/{digest}");
+        let upload = Box::pin(self.admin("PUT", &path, bytes));
+        let reply = match &self.code {
+            Some(code) => compile_cache::with_component(bytes, &code.own, &code.all, upload).await,
+            None => upload.await,
+        };
         assert_eq!(reply.status, 201, "{}", reply.text());
         digest
     }

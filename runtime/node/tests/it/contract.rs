@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use shardloom::config::limits::{Limits, Timings};
 use shardloom::ingress::routes::table;
 use shardloom_api::Verb;
+use shardloom_harness::raw;
 
 use crate::test_cluster::{ADMIN_TOKEN, SHARDS, TestCluster, long_timeouts, short_timeouts};
 use crate::wait::until;
@@ -168,6 +169,8 @@ async fn invalid_requests_return_problems() {
     client.admin("POST", "/v1/admin/nodes/xyz/drain", b"").await.problem(400, "bad-request", "no");
     let unknown = "/v1/admin/nodes/00000000000000ff/drain";
     client.admin("POST", unknown, b"").await.problem(409, "refused", "no");
+    client.admin("GET", "/v1/nothing/here", b"").await.problem(404, "unknown-route", "no");
+    client.admin("DELETE", "/v1/call/faulty/k", b"").await.problem(405, "method-not-allowed", "no");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -217,6 +220,15 @@ async fn huge_body_is_rejected_before_reading() {
         + &chunk.repeat(9);
     let reply = send_raw(&cluster, chunked_request.into_bytes()).await;
     assert!(reply.starts_with("HTTP/1.1 413"), "{}", &reply[..200]);
+
+    // The rejection arrives before the client has sent more than the buffers along the path can hold.
+    let chunked_head = "POST /v1/call/faulty/k HTTP/1.1\r\nhost: x\r\ntransfer-encoding: chunked\r\n\r\n";
+    for head in [head.to_owned(), format!("{chunked_head}40000000\r\n")] {
+        let send = move || raw::send(address, head.as_bytes(), 1 << 30, Duration::from_secs(20));
+        let reply = tokio::task::spawn_blocking(send).await.unwrap().unwrap();
+        assert!(reply.body_bytes_sent < 64 << 20, "{reply:?}");
+    }
+    assert_eq!(cluster.client(0).call("faulty", "k", "ok", b"").await.status, 200);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use serde_json::json;
 use shardloom::config::limits::Limits;
+use shardloom_objects::key_layout::OUTBOX;
 use shardloom_sharding::key::shard_of_str;
 use tokio::time::{sleep, timeout};
 
@@ -91,4 +92,34 @@ async fn delivery_to_down_shard_releases_its_slot() {
 
     cluster.reconnect(1);
     eventually("it arrives", async || client.call("w", &receiver, "notes", b"").await.text() == "1\n").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redelivered_message_runs_once() {
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
+    deploy(&client, "w", &[]).await;
+    let [sender, receiver] = [0, 1].map(|node| key_owned_by(&cluster, node));
+    let sender_shard = shard_of_str(&sender, SHARDS);
+    let receiver_state = cluster.state(shard_of_str(&receiver, SHARDS));
+    let send = async |line: u32| {
+        let reply = client.call("w", &sender, "send", format!("- {receiver} note {line}").as_bytes()).await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
+    };
+
+    // The sender's shard moves before the delivery is confirmed, so its new owner must repeat it.
+    receiver_state.hold();
+    let initial_writes = receiver_state.writes();
+    send(1).await;
+    until("the receiver has logged the message", || receiver_state.writes() > initial_writes).await;
+    cluster.hand_over(sender_shard, 1).await;
+    let outbox = cluster.state(sender_shard).rows("w", &[OUTBOX], &[OUTBOX + 1]);
+    assert!(!outbox.is_empty(), "the first delivery was confirmed");
+    receiver_state.commit();
+
+    // Messages are ordered, so a duplicate would run before this one.
+    send(2).await;
+    let notes = async || client.call("w", &receiver, "notes", b"").await.text().to_owned();
+    eventually("the second message has run", async || notes().await.ends_with("2\n")).await;
+    assert_eq!(notes().await, "1\n2\n");
 }

@@ -17,7 +17,7 @@ async fn try_deploy(client: &Client, name: &str, manifest: serde_json::Value) ->
 
 #[tokio::test(flavor = "multi_thread")]
 async fn all_live_nodes_confirm_deploy() {
-    let cluster = TestCluster::start(3).await;
+    let cluster = TestCluster::start_uncached(3).await;
     let digest = cluster.client(0).upload(&guest("faulty")).await;
     // Upload to one node and deploy through another.
     let reply =
@@ -34,7 +34,9 @@ async fn all_live_nodes_confirm_deploy() {
         assert_eq!(listing[0]["config"], json!({ "a": "b" }));
     }
     assert_eq!(cluster.client(2).admin("DELETE", "/v1/workloads/w", b"").await.json(), json!({}));
-    cluster.client(0).call("w", "k", "ok", b"").await.problem(404, "unknown-workload", "no");
+    for node in 0..3 {
+        cluster.client(node).call("w", "k", "ok", b"").await.problem(404, "unknown-workload", "no");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -244,7 +244,7 @@ fn swap_code(cluster: &TestCluster, node: usize, digest: &str, replacement: &str
 
 #[tokio::test(flavor = "multi_thread")]
 async fn disagreeing_node_fails_deploy() {
-    let cluster = TestCluster::start(3).await;
+    let cluster = TestCluster::start_uncached(3).await;
     let client = cluster.client(0);
     let component = client.upload(&guest("word-count")).await;
     let function = client.upload(&guest("by-tenant")).await;
@@ -271,7 +271,7 @@ async fn disagreeing_node_fails_deploy() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn owner_detects_misrouted_calls() {
-    let cluster = TestCluster::start(2).await;
+    let cluster = TestCluster::start_uncached(2).await;
     let client = cluster.client(0);
     assert_eq!(deploy(&client, "w", "word-count", Some("by-tenant")).await.status, 200);
     let function = crate::client::sha256(&guest("by-tenant"));

@@ -39,7 +39,7 @@ async fn count(client: &Client, key: &str) -> Value {
 async fn statements_behave_like_queries_and_edits() {
     let (cluster, key, shard) = start_room_cluster(Limits::default()).await;
     // On a busy machine, compiling takes longer than a request may.
-    cluster.server(0).guests.host().sql_engine().await.unwrap();
+    cluster.load_sqlite(0).await;
     let reply = write(&cluster.client(1), &key, "CREATE TABLE t(n); INSERT INTO t VALUES (0)").await;
     assert_eq!(reply.json()["created"], true, "{}", reply.text());
     lost_reply_repeats_nothing(&cluster, &key, shard).await;

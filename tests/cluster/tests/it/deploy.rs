@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
-use shardloom_api::nodes::NodeState;
 use shardloom_harness::cluster::{Cluster, DEPLOY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts, raw};
 
@@ -109,23 +108,6 @@ fn upload_must_match_length_and_digest() {
 }
 
 #[test]
-fn undeploy_reaches_every_node() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        cluster.deploy("word-count", "words", &[])?;
-        cluster.call(2, "words", "key", "", b"")?.ensure_ok()?;
-        cluster.cli(&["undeploy", "words"])?;
-        for index in 0..3 {
-            cluster.wait("the workload to be unknown", Duration::from_secs(10), |cluster| {
-                let reply = cluster.call(index, "words", "key", "", b"")?;
-                ensure!(reply.code() == "unknown-workload", "{} {}", reply.status, reply.text());
-                Ok(())
-            })?;
-        }
-        Ok(())
-    });
-}
-
-#[test]
 fn new_node_runs_existing_workloads() {
     with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
@@ -147,44 +129,5 @@ fn new_node_runs_existing_workloads() {
             ensure!(has_answered, "the new node has served no calls");
             Ok(())
         })
-    });
-}
-
-#[test]
-fn guest_faults_affect_only_their_call() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        cluster.deploy("word-count", "words", &[])?;
-        cluster.deploy("faulty", "faulty", &[])?;
-        for (method, statuses, codes) in [
-            ("trap", [500, 500], ["guest-trap", "guest-trap"]),
-            ("panic", [500, 500], ["guest-trap", "guest-trap"]),
-            ("loop", [504, 500], ["guest-timeout", "guest-limit"]),
-            ("alloc", [500, 500], ["guest-limit", "guest-trap"]),
-            ("recurse", [500, 500], ["guest-limit", "guest-trap"]),
-            ("big-reply", [500, 500], ["guest-limit", "guest-trap"]),
-            ("many-headers", [500, 500], ["guest-limit", "guest-trap"]),
-            ("log-flood", [504, 500], ["guest-timeout", "guest-limit"]),
-            ("invalid", [400, 400], ["invalid", "invalid"]),
-            ("not-found", [404, 404], ["not-found", "not-found"]),
-            ("conflict", [409, 409], ["conflict", "conflict"]),
-            ("failed", [422, 422], ["failed", "failed"]),
-        ] {
-            let reply = cluster.call(0, "faulty", "key", method, b"")?;
-            let describe = || format!("{method}: {} {}", reply.status, reply.text());
-            ensure!(statuses.contains(&reply.status) && codes.contains(&reply.code().as_str()), describe());
-            let problem: Value = reply.json().with_context(describe)?;
-            ensure!(problem["executed"] == "rolled-back", describe());
-            // The same shard serves the next call normally.
-            cluster.call(1, "faulty", "key", "ok", b"fine")?.ensure_ok().with_context(describe)?;
-            cluster.call(2, "words", "neighbour", "", b"")?.ensure_ok().with_context(describe)?;
-        }
-        for index in 0..3 {
-            cluster.node_mut(index).check_alive()?;
-        }
-        ensure!(
-            cluster.status(0)?.nodes.iter().all(|node| node.state == NodeState::Live),
-            "a node is not live"
-        );
-        Ok(())
     });
 }

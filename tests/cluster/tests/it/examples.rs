@@ -1,13 +1,12 @@
 //! Runs the commands in the READMEs under `examples/` and checks their output.
 
-use std::io::Write;
 use std::path::Path;
 use std::process::{Command, Output};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::cluster::{Cluster, with_cluster};
-use shardloom_harness::{ClusterOptions, artefacts, until};
+use shardloom_harness::{ClusterOptions, artefacts, capability, until};
 
 /// The component directory as written in the READMEs. Tests may build elsewhere.
 const README_GUESTS_DIR: &str = "target/guests/";
@@ -51,8 +50,7 @@ fn rate_limiter_matches_readme() {
 #[test]
 fn leaderboard_matches_readme() {
     if let Err(error) = artefacts::guest("leaderboard") {
-        // Write to stderr directly, because the test runner captures the output of passing tests.
-        let _ = writeln!(std::io::stderr(), "skipped, it was not built for want of Python: {error:#}");
+        capability::skip(format_args!("building the example requires Python: {error:#}"));
         return;
     }
     with_cluster(slow_compile_options(3), |cluster| run_readme(cluster, "leaderboard"));
@@ -61,8 +59,7 @@ fn leaderboard_matches_readme() {
 #[test]
 fn session_store_matches_readme() {
     if let Err(error) = artefacts::guest("session-store") {
-        let _ =
-            writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
+        capability::skip(format_args!("building the example requires Node.js with npm: {error:#}"));
         return;
     }
     with_cluster(slow_compile_options(3), |cluster| run_readme(cluster, "session-store"));
@@ -76,8 +73,7 @@ fn inventory_matches_readme() {
 #[test]
 fn booking_matches_readme() {
     if let Err(error) = artefacts::guest("rooms") {
-        let _ =
-            writeln!(std::io::stderr(), "skipped, it was not built for want of Node.js with npm: {error:#}");
+        capability::skip(format_args!("building the example requires Node.js with npm: {error:#}"));
         return;
     }
     with_cluster(slow_compile_options(3), |cluster| run_readme_within(cluster, "booking", VISIBLE_TIMEOUT));

@@ -109,33 +109,6 @@ fn shard_filters_reject_unknown_values() {
 }
 
 #[test]
-fn admin_endpoints_require_token() {
-    with_cluster(ClusterOptions::new(1), |cluster| {
-        for (method, path) in [
-            ("GET", "/v1/status"),
-            ("GET", "/v1/nodes"),
-            ("GET", "/v1/shards"),
-            ("GET", "/v1/endpoints"),
-            ("GET", "/v1/workloads"),
-            ("GET", "/metrics"),
-            ("POST", "/v1/admin/tokens"),
-            ("POST", "/v1/admin/step-down"),
-            ("GET", "/v1/admin/weigher"),
-        ] {
-            let reply = cluster.request(0, method, path).send()?;
-            ensure!(reply.status == 401 && reply.code() == "unauthenticated", "{path}: {}", reply.status);
-            let reply = cluster.request(0, method, path).token("wrong").send()?;
-            ensure!(matches!(reply.status, 401 | 403), "{path} with a wrong token: {}", reply.status);
-        }
-        for path in ["/healthz", "/readyz"] {
-            let reply = cluster.request(0, "GET", path).send()?;
-            ensure!(reply.status == 200, "{path}: {}", reply.status);
-        }
-        Ok(())
-    });
-}
-
-#[test]
 fn step_down_elects_another_leader() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let old_leader = cluster.leader()?;

@@ -1,13 +1,12 @@
 //! A client generated from the API description: `examples/typescript-client` compiles against it, deploys,
 //! calls and reads the status.
 
-use std::io::Write;
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::cluster::{Cluster, with_cluster};
-use shardloom_harness::{ClusterOptions, artefacts};
+use shardloom_harness::{ClusterOptions, artefacts, capability};
 
 /// The example's source files. Everything else is generated.
 const FILES: [&str; 5] = [".npmrc", "client.ts", "package-lock.json", "package.json", "tsconfig.json"];
@@ -15,8 +14,7 @@ const FILES: [&str; 5] = [".npmrc", "client.ts", "package-lock.json", "package.j
 #[test]
 fn typescript_client_builds_and_runs() {
     if Command::new("npm").arg("--version").output().is_err() {
-        // Write to stderr directly, because the test runner captures the output of passing tests.
-        let _ = writeln!(std::io::stderr(), "skipped: Node.js with npm is not here");
+        capability::skip("Node.js with npm is not installed");
         return;
     }
     with_cluster(ClusterOptions::new(3), |cluster| {

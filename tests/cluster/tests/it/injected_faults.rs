@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, EXIT_TIMEOUT, with_cluster};
 use shardloom_harness::damage::Damage;
 use shardloom_harness::failing_sync::FailingSync;
 use shardloom_harness::fault::Fault;
 use shardloom_harness::load::{CounterLoad, LoadReport};
 use shardloom_harness::wrong_clock::WrongClock;
+use shardloom_harness::{ClusterOptions, power};
 
 use crate::upgrades::wait_for_latest_format_level;
 
@@ -69,6 +69,13 @@ fn survive(cluster: &mut Cluster, victim: VictimRole, fault: Fault) -> Result<()
     let result = everywhere.run_during(|| {
         load.run_during(|| {
             load.wait_for_calls(CALLS, CALLS_TIMEOUT)?;
+            everywhere.wait_for_calls(2, CALLS_TIMEOUT)?;
+            if fault == Fault::PowerCut {
+                // The kernel writes a file back once it has been dirty for 30 seconds. Restart that period,
+                // so that only the nodes' own syncs can save the next writes.
+                power::sync_all(cluster)?;
+                load.wait_for_calls(CALLS, CALLS_TIMEOUT)?;
+            }
             description = fault.inject(cluster, victim, SEED)?;
             if !matches!(fault, Fault::PowerCut) {
                 load.wait_for_calls(CALLS, CALLS_TIMEOUT)?;
@@ -85,6 +92,7 @@ fn survive(cluster: &mut Cluster, victim: VictimRole, fault: Fault) -> Result<()
     everywhere.verify_safety()?;
     report.verify_safety()?;
     ensure!(report.writes > 0, "nothing was written");
+    ensure!(fault != Fault::PowerCut || !report.failures.is_empty(), "the power loss interrupted no call");
     if fault.may_fail() { Ok(()) } else { report.verify() }
 }
 

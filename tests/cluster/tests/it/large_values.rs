@@ -1,14 +1,14 @@
 //! Writes multi-megabyte values while their owners are killed. Each read returns the last acknowledged value,
 //! intact.
 
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_api::shards::Shard;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::clients::run_clients_during;
+use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::{HttpClient, call_path};
 
@@ -33,6 +33,8 @@ struct Register<'a> {
     /// The writes that may be the latest: several if some have an unknown outcome.
     last: Vec<usize>,
     next_node: usize,
+    /// The number of reads that all clients have verified.
+    reads: &'a AtomicU64,
 }
 
 /// Returns the value of write `number`.
@@ -74,6 +76,7 @@ impl Register<'_> {
         let last =
             last.with_context(|| format!("{}: got {summary:?}, expected one of {:?}", self.key, self.last))?;
         self.last = vec![last];
+        self.reads.fetch_add(1, Ordering::Relaxed);
         Ok(())
     }
 
@@ -106,18 +109,22 @@ fn large_values_survive_crashes_without_leaks() {
         cluster.deploy("kv", "w", &["--state-scope", "object"])?;
         let nodes = cluster.urls();
         let key = |client| format!("key-{client}");
+        let reads = AtomicU64::new(0);
         let registers = (0..CLIENTS).map(|client| Register {
             http: HttpClient::with_connections(1),
             nodes: &nodes,
             key: key(client),
             last: Vec::new(),
             next_node: client,
+            reads: &reads,
         });
         run_clients_during(registers, Register::run, || {
+            wait_for_more_calls(&reads, CLIENTS as u64, WAIT_TIMEOUT)?;
             (0..cluster.size()).try_for_each(|victim| {
                 cluster.kill(victim)?;
                 cluster.restart(victim)?;
-                cluster.wait_until_served(WAIT_TIMEOUT)
+                cluster.wait_until_served(WAIT_TIMEOUT)?;
+                wait_for_more_calls(&reads, 1, WAIT_TIMEOUT)
             })
         })?;
         cluster.wait("the size of the values to be reported", WAIT_TIMEOUT, |cluster| {

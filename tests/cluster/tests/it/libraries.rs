@@ -6,7 +6,6 @@
 mod sockets;
 
 use std::fs::{self, File};
-use std::io::Write;
 use std::path::PathBuf;
 use std::process::{Child, Command};
 use std::thread;
@@ -15,7 +14,7 @@ use anyhow::{Context, Result, bail, ensure};
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::http::call_path;
 use shardloom_harness::wait::FatalError;
-use shardloom_harness::{ClusterOptions, HttpClient, Reply, artefacts, until};
+use shardloom_harness::{ClusterOptions, HttpClient, Reply, artefacts, capability, until};
 
 const NODES: usize = 3;
 /// Publishing calls made around each kill. Fewer than 64, the number of calls whose events are retained.
@@ -134,8 +133,7 @@ fn start_subscribers(cluster: &Cluster, first: usize) -> Result<Vec<Subscriber>>
 /// Returns the command that runs a script in `libraries/`, or `None` if the program is not installed.
 fn script_command(program: &str, options: &[&str], script: &str) -> Result<Option<Command>> {
     if Command::new(program).arg("--version").output().is_err() {
-        // Write to stderr directly, because the test runner captures the output of passing tests.
-        let _ = writeln!(std::io::stderr(), "skipped: {program} is not here");
+        capability::skip(format_args!("{program} is not installed"));
         return Ok(None);
     }
     let root = artefacts::workspace();

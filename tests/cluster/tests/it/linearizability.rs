@@ -76,7 +76,7 @@ fn linearizable_and_available_after_owner_crash() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let (victim, seed) = (follower(cluster)?, 11);
         let record = under_load(cluster, seed, &[victim], |cluster, completed| {
-            cluster.kill(victim)?;
+            cluster.fail_over(victim, FAILOVER_TIMEOUT)?;
             wait_for_calls(completed, OPS_PER_STEP)?;
             cluster.restart(victim)
         })?;

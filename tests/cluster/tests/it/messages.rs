@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Result, bail, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
@@ -44,18 +44,40 @@ fn balances(cluster: &Cluster) -> Result<Vec<i64>> {
     (0..ACCOUNTS).map(|number| Ok(call_text(cluster, &account(number), "get", "")?.parse()?)).collect()
 }
 
-/// Waits until all accounts have the expected balances, and checks that no message is left.
+/// Waits until no message is left, and all accounts have the expected balances.
 fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
     cluster.wait("all payments to arrive", WAIT_TIMEOUT, |cluster| {
+        // Check the messages first, because a pending duplicate would still change a balance.
+        for kind in [&["messages", "w"][..], &["messages", "w", "--given-up"]] {
+            let listing = cluster.cli(kind)?;
+            ensure!(listing.trim() == "no messages", "{listing}");
+        }
         let actual = balances(cluster)?;
         ensure!(actual == expected, "got {actual:?}, expected {expected:?}");
         Ok(())
-    })?;
-    for kind in [&["messages", "w"][..], &["messages", "w", "--given-up"]] {
-        let listing = cluster.cli(kind)?;
-        ensure!(listing.trim() == "no messages", "{listing}");
+    })
+}
+
+/// The nodes that own the two ends of a chain of messages.
+struct ChainOwners {
+    sender: usize,
+    receiver: usize,
+}
+
+/// Starts chains until one is observed unfinished, and adds their keys to `receivers`.
+fn start_chain(cluster: &Cluster, receivers: &mut Vec<String>) -> Result<ChainOwners> {
+    const ATTEMPTS_MAX: usize = 10;
+    for _ in 0..ATTEMPTS_MAX {
+        let key = format!("end-{}", receivers.len());
+        receivers.push(key.clone());
+        let owner = |key| cluster.owner_of(&cluster.call(0, "w", key, "get", b"")?.ensure_ok()?);
+        let owners = ChainOwners { sender: owner("start")?, receiver: owner(&key)? };
+        call_text(cluster, "start", "chain", &format!("{key} {CHAIN}"))?;
+        if call_text(cluster, &key, "notes", "")?.lines().count() < CHAIN / 2 {
+            return Ok(owners);
+        }
     }
-    Ok(())
+    bail!("all {ATTEMPTS_MAX} chains ran too fast to be interrupted")
 }
 
 #[test]
@@ -65,15 +87,22 @@ fn exactly_once_and_ordered_despite_crashes() {
             wait_for_latest_format_level(cluster)?;
             cluster.deploy("posted", "w", &["--state-scope", scope])?;
             let mut expected = vec![0; ACCOUNTS];
-            for victim in 0..cluster.size() {
-                call_text(cluster, "start", "chain", &format!("end-{victim} {CHAIN}"))?;
-                pay(cluster, victim * PAYMENTS, &mut expected)?;
+            let mut receivers = Vec::new();
+            // The same node may crash repeatedly, and must not be quarantined for it.
+            cluster.cli(&["settings", "set", "flap_limit=0"])?;
+            for round in 0..3 {
+                pay(cluster, round * PAYMENTS, &mut expected)?;
+                let owners = start_chain(cluster, &mut receivers)?;
+                let victim = if round % 2 == 0 { owners.sender } else { owners.receiver };
                 cluster.kill(victim)?;
-                pay(cluster, victim * PAYMENTS + 11, &mut expected)?;
+                pay(cluster, round * PAYMENTS + 11, &mut expected)?;
+                cluster.wait_until_served(WAIT_TIMEOUT)?;
                 cluster.restart(victim)?;
+                cluster.wait_for_members(cluster.size(), WAIT_TIMEOUT)?;
                 cluster.wait_until_served(WAIT_TIMEOUT)?;
             }
             pay(cluster, 5, &mut expected)?;
+            start_chain(cluster, &mut receivers)?;
             for victim in 0..cluster.size() {
                 cluster.kill(victim)?;
             }
@@ -83,9 +112,14 @@ fn exactly_once_and_ordered_despite_crashes() {
             cluster.wait_until_served(WAIT_TIMEOUT)?;
             wait_for_balances(cluster, &expected)?;
             let lines: String = (1..=CHAIN).map(|line| format!("{line}\n")).collect();
-            for victim in 0..cluster.size() {
-                let notes = call_text(cluster, &format!("end-{victim}"), "notes", "")?;
-                ensure!(notes == lines, "chain {victim}: {notes}");
+            for receiver in &receivers {
+                // The listing is not a snapshot, so it can miss messages that move between shards.
+                let notes = cluster.wait("the end of a chain", WAIT_TIMEOUT, |cluster| {
+                    let notes = call_text(cluster, receiver, "notes", "")?;
+                    ensure!(notes.len() >= lines.len(), "{receiver}: {notes}");
+                    Ok(notes)
+                })?;
+                ensure!(notes == lines, "{receiver}: {notes}");
             }
             Ok(())
         });

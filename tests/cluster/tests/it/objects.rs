@@ -85,7 +85,7 @@ fn object_state_survives_crash_and_restore() {
         }
         check_objects(cluster)?;
         let victim = cluster.leader()?;
-        cluster.kill(victim)?;
+        cluster.fail_over(victim, WAIT_TIMEOUT)?;
         cluster.restart(victim)?;
         cluster.wait_until_served(WAIT_TIMEOUT)?;
         check_objects(cluster)?;

@@ -3,7 +3,6 @@
 
 use std::collections::BTreeSet;
 use std::fs;
-use std::io::Write;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -13,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::process::clean_environment;
-use shardloom_harness::{ClusterOptions, artefacts};
+use shardloom_harness::{ClusterOptions, artefacts, capability};
 
 /// A C handler that stores a row and lists all rows that it can see.
 const CART: &str = r#"
@@ -55,9 +54,7 @@ fn tool(name: &str) -> PathBuf {
 pub(crate) fn has_tool(name: &str) -> bool {
     let exists = tool(name).exists();
     if !exists {
-        // Write to the stream directly, because the test runner captures the `eprintln!` output of passing
-        // tests.
-        let _ = writeln!(std::io::stderr(), "skipped, {name} is not there: `cargo xtask guests` fetches it");
+        capability::skip(format_args!("{name} is missing: `cargo xtask guests` fetches it"));
     }
     exists
 }

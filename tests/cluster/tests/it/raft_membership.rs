@@ -168,8 +168,7 @@ fn dead_second_replica_blocks_no_shard() {
         wait_for_two_replicas(cluster)?;
         let id = cluster.id_of(new_node)?;
         cluster.kill(new_node)?;
-        // The shards count as served until the leader notices the kill. The outage that follows lasts for
-        // `shrink_after`, which is as long as a call's timeout.
+        // Writes stall for `shrink_after`, which is as long as a call's timeout.
         cluster.wait("the dead replica to be dropped", HEAL_TIMEOUT, |cluster| {
             let nodes = cluster.status(0)?.nodes;
             ensure!(nodes.iter().any(|node| node.id == id && node.shards_held == 0), "{nodes:?}");

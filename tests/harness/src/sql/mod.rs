@@ -4,7 +4,7 @@
 //! client's model therefore predicts every result. There are many more objects than clients, so objects share
 //! instances.
 
-mod model;
+pub mod model;
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};

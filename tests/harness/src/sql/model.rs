@@ -1,6 +1,4 @@
 //! Generates random calls to the `sql` guest, and predicts their results.
-//!
-//! The host's tests include this file too, so it may use only `serde_json` and [`crate::random`].
 
 use std::collections::BTreeMap;
 
@@ -10,7 +8,7 @@ use crate::random::Random;
 
 /// The migration that each object needs. A body repeats its row's tag, which names the object and the call. A
 /// page of another object or of a rolled-back call is therefore detected wherever it appears.
-pub(crate) const SCHEMA: &str = "CREATE TABLE items(id INTEGER PRIMARY KEY, rank INTEGER, tag TEXT, body TEXT); \
+pub const SCHEMA: &str = "CREATE TABLE items(id INTEGER PRIMARY KEY, rank INTEGER, tag TEXT, body TEXT); \
                           CREATE INDEX by_rank ON items(rank);";
 
 /// Enough rows for trees with interior pages, and few enough that statements often conflict.
@@ -24,7 +22,7 @@ const LARGE_REPEATS_MAX: usize = 500;
 
 /// The expected committed state of one object.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ObjectModel {
+pub struct ObjectModel {
     items: BTreeMap<usize, Item>,
     /// A key-value row, which commits with the database but is not affected by SQL transactions.
     note: Option<String>,
@@ -39,7 +37,7 @@ struct Item {
 
 /// The way in which a call ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Ending {
+pub enum Ending {
     Commit,
     /// The call is a query.
     Query,
@@ -51,7 +49,7 @@ pub(crate) enum Ending {
 
 impl Ending {
     /// Returns a part of the call's error, or `None` if the call succeeds.
-    pub(crate) fn error_text(self) -> Option<&'static str> {
+    pub fn error_text(self) -> Option<&'static str> {
         match self {
             Ending::Commit | Ending::Query => None,
             Ending::Reject => Some("rejected as requested"),
@@ -62,18 +60,18 @@ impl Ending {
 }
 
 /// A request, and its expected effects.
-pub(crate) struct ModelCall {
+pub struct ModelCall {
     steps: Vec<Value>,
     /// The expected result of each step. An object lists only the fields that must match.
     expected: Vec<Value>,
-    pub(crate) ending: Ending,
+    pub ending: Ending,
     /// The object's state after the call.
-    pub(crate) after: ObjectModel,
+    pub after: ObjectModel,
 }
 
 impl ObjectModel {
     /// Generates the object's next call. `tag` must be unique among all calls to all objects.
-    pub(crate) fn random_call(&self, tag: &str, random: &mut Random) -> ModelCall {
+    pub fn random_call(&self, tag: &str, random: &mut Random) -> ModelCall {
         let ending = match random.below(100) {
             0..60 => Ending::Commit,
             60..80 => return self.full_check(),
@@ -91,7 +89,7 @@ impl ObjectModel {
     }
 
     /// Returns a query that checks the integrity and all contents of the database.
-    pub(crate) fn full_check(&self) -> ModelCall {
+    pub fn full_check(&self) -> ModelCall {
         let mut builder = CallBuilder::new(self, Ending::Query);
         builder.add(json!("PRAGMA integrity_check"), json!({ "rows": [["ok"]] }));
         builder.add(json!("SELECT name FROM sqlite_temp_schema"), json!({ "rows": [] }));
@@ -102,12 +100,12 @@ impl ObjectModel {
 }
 
 impl ModelCall {
-    pub(crate) fn body(&self) -> String {
+    pub fn body(&self) -> String {
         json!(self.steps).to_string()
     }
 
     /// Compares the body of a successful reply with the expected results.
-    pub(crate) fn check_reply(&self, body: &[u8]) -> Result<(), String> {
+    pub fn check_reply(&self, body: &[u8]) -> Result<(), String> {
         let results: Vec<Value> = serde_json::from_slice(body).map_err(|error| error.to_string())?;
         if results.len() != self.steps.len() {
             return Err(format!("got {} results for {}", results.len(), self.body()));

@@ -1,10 +1,10 @@
 //! Random statements, rollbacks, traps and discards by several objects, checked against a model.
 
+use shardloom_harness::random::Random;
+use shardloom_harness::sql::model::{Ending, ModelCall, ObjectModel, SCHEMA};
 use shardloom_host::InvocationKind;
 
-use super::model::{Ending, ModelCall, ObjectModel, SCHEMA};
 use super::runner::SqlRunner;
-use crate::random::Random;
 
 const OBJECTS: usize = 4;
 const CALLS: usize = 600;

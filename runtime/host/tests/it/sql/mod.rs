@@ -4,6 +4,4 @@ mod generated;
 mod isolation;
 mod limits;
 mod migrations;
-#[path = "../../../../../tests/harness/src/sql/model.rs"]
-mod model;
 mod runner;

@@ -1,8 +1,6 @@
 //! Runs the `sql` guest as a node does in object scope, but with a single instance for all objects.
 
 use std::collections::BTreeMap;
-use std::fs::File;
-use std::path::Path;
 use std::sync::Arc;
 
 use serde_json::{Value, json};
@@ -27,13 +25,7 @@ pub(super) struct SqlRunner {
 
 impl SqlRunner {
     pub(super) async fn new(migrations: &[&str]) -> SqlRunner {
-        // SQLite takes seconds to compile, so all tests share one directory of compiled code. A starting host
-        // deletes temporary files there, so no other host may be compiling.
-        let directory = Path::new(env!("CARGO_TARGET_TMPDIR"));
-        std::fs::create_dir_all(directory).unwrap();
-        let lock = File::create(directory.join("sql-components.lock")).unwrap();
-        lock.lock().unwrap();
-        let fixture = Fixture::with_options(|options| options.directory = directory.join("sql-components"));
+        let fixture = Fixture::new();
         let handler = fixture.handler("sql").await;
         let (limits, config, state) = (relaxed_limits(), BTreeMap::new(), TestState::default());
         let mut runner = SqlRunner { fixture, handler, limits, config, instance: None, state };

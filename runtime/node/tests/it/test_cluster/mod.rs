@@ -22,6 +22,7 @@ use shardloom_cluster::{ClusterHandle, StartMode};
 use shardloom_control::level::LEVEL;
 use shardloom_control::operations::{Propose, RemoveMember, SetSettings};
 use shardloom_control::{AuditEntry, Author, ControlCommand, JoinPolicy, Setting};
+use shardloom_harness::compile_cache;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{NodeId, ShardId};
@@ -30,7 +31,7 @@ use shardloom_sharding::map_codec::encode_changes;
 pub(crate) use self::link::Link;
 use self::node::TestNode;
 pub(crate) use self::shard::TestShard;
-use crate::client::Client;
+use crate::client::{Client, CodeDirectories};
 use crate::wait::until;
 
 pub(crate) const ADMIN_TOKEN: &str = "the-admin-token";
@@ -74,11 +75,18 @@ pub(crate) struct TestCluster {
     barriers: Vec<AtomicU64>,
     /// Nodes whose servers are not notified of control state changes.
     lagging: Mutex<Vec<usize>>,
+    /// Whether uploads use the compile cache.
+    shares_code: bool,
 }
 
 impl TestCluster {
     pub(crate) async fn start(count: usize) -> TestCluster {
         TestCluster::start_with_setup(count, ClusterSetup::default()).await
+    }
+
+    /// Starts nodes that compile every component themselves.
+    pub(crate) async fn start_uncached(count: usize) -> TestCluster {
+        TestCluster { shares_code: false, ..TestCluster::start(count).await }
     }
 
     pub(crate) async fn start_with(count: usize, limits: Limits, timings: Timings) -> TestCluster {
@@ -98,6 +106,7 @@ impl TestCluster {
             nodes,
             barriers: (0..shards).map(|_| AtomicU64::new(0)).collect(),
             lagging: Mutex::default(),
+            shares_code: true,
         };
         cluster.until_settled().await;
         cluster
@@ -180,7 +189,23 @@ impl TestCluster {
     }
 
     pub(crate) fn client(&self, node: usize) -> Client {
-        Client::new(format!("http://{}", self.address(node)))
+        Client::new(
+            format!("http://{}", self.address(node)),
+            self.shares_code.then(|| self.code_directories(node)),
+        )
+    }
+
+    fn code_directories(&self, node: usize) -> CodeDirectories {
+        CodeDirectories {
+            own: self.nodes[node].components(),
+            all: self.nodes.iter().map(TestNode::components).collect(),
+        }
+    }
+
+    /// Loads SQLite on a node, from the compile cache if possible.
+    pub(crate) async fn load_sqlite(&self, node: usize) {
+        let CodeDirectories { own, all } = self.code_directories(node);
+        compile_cache::with_sqlite(&own, &all, self.server(node).guests.host().sql_engine()).await.unwrap();
     }
 
     pub(crate) fn server(&self, node: usize) -> Arc<NodeServer> {
@@ -189,7 +214,8 @@ impl TestCluster {
 
     /// Returns the directory of a node's components and their compiled code.
     pub(crate) fn components(&self, node: usize) -> PathBuf {
-        self.nodes[node].data.path().join("components")
+        assert!(!self.shares_code, "use `start_uncached`, so that modified code cannot reach other tests");
+        self.nodes[node].components()
     }
 
     pub(crate) fn view(&self, node: usize) -> Arc<View> {

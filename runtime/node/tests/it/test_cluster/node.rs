@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
@@ -36,7 +37,7 @@ pub(super) struct TestNode {
     pub(super) threads: ClusterThread,
     _tasks: JoinSet<()>,
     _cluster: Cluster,
-    pub(super) data: TempDir,
+    data: TempDir,
 }
 
 /// A dedicated thread for the cluster, as in production.
@@ -60,8 +61,15 @@ impl Drop for ClusterThread {
 }
 
 impl TestNode {
+    pub(super) fn components(&self) -> PathBuf {
+        self.data.path().join("components")
+    }
+
     pub(super) async fn start(start_mode: StartMode, setup: &ClusterSetup) -> TestNode {
-        let (data, threads) = (TempDir::new().unwrap(), ClusterThread::start());
+        // This may build the binary, so it must precede anything that has a timeout.
+        let executable = shardloom_harness::artefacts::binary().unwrap();
+        let data = TempDir::new().unwrap();
+        let threads = ClusterThread::start();
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let (http, peer, gossip) = (listener.local_addr().unwrap(), next_address(), next_address());
         let timings = &setup.timings;
@@ -98,7 +106,6 @@ impl TestNode {
         };
         let cluster = threads.runtime().spawn(shardloom_cluster::start(options)).await.unwrap().unwrap();
 
-        let executable = env!("CARGO_BIN_EXE_shardloom").into();
         let compiler = Compiler { executable, arguments: vec![Compiler::ARGUMENT.into()] };
         let host = Host::new(HostOptions::new(data.path().join("components"), compiler)).unwrap();
         let (client, metrics) = (Arc::new(ClusterClient::new(cluster.handle())), Arc::new(Metrics::new()));

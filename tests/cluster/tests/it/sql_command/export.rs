@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use shardloom_harness::capability;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::tool;
@@ -23,7 +24,7 @@ const TRANSFER: &str = "UPDATE debits SET n = n - 1; UPDATE credits SET n = n + 
 /// Checks a file with the `sqlite3` program, and the output of a statement on it.
 fn check_with_sqlite3(file: &Path, statement: &str, expected: &str) -> Result<()> {
     if Command::new("sqlite3").arg("-version").output().is_err() {
-        let _ = writeln!(io::stderr(), "skipped: sqlite3 is not installed, so no export is opened");
+        capability::skip("sqlite3 is not installed, so no export is opened");
         return Ok(());
     }
     let output = tool::run("sqlite3", &[&file.to_string_lossy(), "PRAGMA integrity_check", statement])?;

@@ -1,10 +1,10 @@
 //! `shardloom sql --import`, with files from the `sqlite3` program.
 
 use std::fs;
-use std::io::{self, Write};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
+use shardloom_harness::capability;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::tool;
 
@@ -16,7 +16,7 @@ const SUMMARY: &str = "SELECT (SELECT count(*) FROM blobs), (SELECT count(*) FRO
 
 pub(super) fn imports_files_of_sqlite3(cluster: &Cluster) -> Result<()> {
     if Command::new("sqlite3").arg("-version").output().is_err() {
-        let _ = writeln!(io::stderr(), "skipped: sqlite3 is not installed, so no file is imported");
+        capability::skip("sqlite3 is not installed, so no file is imported");
         return Ok(());
     }
     let directory = tempfile::tempdir_in(cluster.directory())?;

@@ -88,8 +88,7 @@ fn random_statements_survive_crashes() {
         let load = SqlLoad { nodes: cluster.urls(), seed: 1, name: "crashes".to_owned() };
         let ((), stats) = load.run_during(|| {
             (0..cluster.size()).try_for_each(|victim| {
-                cluster.kill(victim)?;
-                cluster.wait_until_served(READY_TIMEOUT)?;
+                cluster.fail_over(victim, READY_TIMEOUT)?;
                 cluster.restart(victim)?;
                 cluster.wait_for_members(cluster.size(), READY_TIMEOUT)?;
                 cluster.wait_until_settled(READY_TIMEOUT)
