@@ -1,7 +1,7 @@
 //! Components built with a release's SDKs: the conformance handler in each language.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::artefacts;
@@ -12,35 +12,52 @@ use crate::tarball::{pack, unpack};
 
 /// The archive of a recording that holds the components.
 pub const COMPONENTS: &str = "components.tar.gz";
-const LANGUAGES: [&str; 5] = ["c", "go", "javascript", "python", "rust"];
+/// The languages that have a conformance handler.
+pub const LANGUAGES: [&str; 5] = ["c", "go", "javascript", "python", "rust"];
+/// An import of every handler since format level 10.
+const SQL_IMPORT: &[u8] = b"shardloom:shard/sql@";
 
 /// Saves the handlers that `cargo xtask conformance` built in the release's checkout. Fails if one has not
 /// been built.
-pub fn record_components(destination: &Path) -> Result<()> {
+pub fn record_components(destination: &Path, languages: &[String]) -> Result<()> {
     fs::create_dir_all(destination)?;
     let staging_directory = tempfile::tempdir()?;
-    for language in LANGUAGES {
+    for language in languages {
         let guest_path = artefacts::guest(&format!("conformance-{language}"))?;
         fs::copy(guest_path, staging_directory.path().join(file_name(language)))?;
     }
-    pack(staging_directory.path(), &LANGUAGES.map(file_name), &destination.join(COMPONENTS))
+    let files: Vec<String> = languages.iter().map(|language| file_name(language)).collect();
+    pack(staging_directory.path(), &files, &destination.join(COMPONENTS))
 }
 
-/// Deploys each component of an archive, and calls every host interface that it imports.
-pub fn verify_components(cluster: &Cluster, archive: &Path) -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    unpack(archive, directory.path())?;
-    for language in LANGUAGES {
-        let file = directory.path().join(file_name(language)).display().to_string();
-        let options = ["--state-scope", "object", "--config", "greeting=hello"];
-        cluster.cli(&[&["deploy", &file, "--name", language], &options[..]].concat())?;
-        exercise(cluster, language).context(language)?;
+/// Deploys the handlers in `languages` from all archives, and calls their host interfaces. Fails if no
+/// archive has one of the languages.
+pub fn verify_components(cluster: &Cluster, archives: &[PathBuf], languages: &[&str]) -> Result<()> {
+    let mut missing = languages.to_vec();
+    for (number, archive) in archives.iter().enumerate() {
+        let directory = tempfile::tempdir()?;
+        unpack(archive, directory.path())?;
+        for language in languages {
+            let file = directory.path().join(file_name(language));
+            if file.exists() {
+                verify_component(cluster, &file, &format!("{language}-{number}"))
+                    .with_context(|| format!("{language} in {}", archive.display()))?;
+                missing.retain(|other| other != language);
+            }
+        }
     }
+    ensure!(missing.is_empty(), "no recording has a handler in {missing:?}");
     Ok(())
 }
 
+fn verify_component(cluster: &Cluster, file: &Path, workload: &str) -> Result<()> {
+    cluster.deploy_file(file, workload, &["--state-scope", "object", "--config", "greeting=hello"])?;
+    let has_level_10_methods = fs::read(file)?.windows(SQL_IMPORT.len()).any(|window| window == SQL_IMPORT);
+    exercise(cluster, workload, has_level_10_methods)
+}
+
 /// The methods are those of `sdk/CONFORMANCE.md`.
-fn exercise(cluster: &Cluster, workload: &str) -> Result<()> {
+fn exercise(cluster: &Cluster, workload: &str, has_level_10_methods: bool) -> Result<()> {
     let node = cluster.node(0).addresses.http;
     let call = |key: &str, method: &str, body: &str| -> Result<String> {
         Ok(cluster.call(0, workload, key, method, body.as_bytes())?.ensure_ok()?.text())
@@ -66,6 +83,14 @@ fn exercise(cluster: &Cluster, workload: &str) -> Result<()> {
     call("calendar", "repeat", "Europe/Berlin")?;
     expect_stored("calendar", "fired")?;
     ensure!(call("calendar", "cancel", "")? == "true", "the calendar timer is gone");
+
+    if has_level_10_methods {
+        expect(node, workload, "state", "last", "", "grün")?;
+        call("feed", "publish-binary", "news")?;
+        call("timer", "sleep", "1")?;
+        call("sql", "sql-insert", "tea")?;
+        expect(node, workload, "sql", "sql", "SELECT name || size FROM items", "tea9007199254740993")?;
+    }
 
     call("state", "erase", "")?;
     expect(node, workload, "state", "scan", "", "[]")

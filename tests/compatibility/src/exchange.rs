@@ -120,8 +120,10 @@ fn compare(
         (Value::Object(before), Value::Object(now)) => {
             for (name, value) in before {
                 let path = format!("{path}.{name}");
-                let is_stable =
-                    stable_fields.is_some_and(|stable_fields| stable_fields.contains(&name.as_str()));
+                // A workload's version is a number. A build's is a string, which changes with each release.
+                let is_build_version = name == "version" && value.is_string();
+                let is_stable = !is_build_version
+                    && stable_fields.is_some_and(|stable_fields| stable_fields.contains(&name.as_str()));
                 match now.get(name) {
                     None => regressions.push(format!("{path} is missing")),
                     Some(other) if is_stable && other != value && !other.is_null() => {
@@ -139,7 +141,8 @@ fn compare(
                 // An element with a name or a log index may have moved.
                 let find_by_field = |field| {
                     let old_value = before.get(field).filter(|value| !value.is_null())?;
-                    now.iter().find(|now| now.get(field) == Some(old_value))
+                    // An OpenAPI operation can have the same parameter name in its path and in its query.
+                    now.iter().find(|now| now.get(field) == Some(old_value) && now["in"] == before["in"])
                 };
                 let counterpart = find_by_field("name").or_else(|| find_by_field("index"));
                 // Newer log entries replace older ones, and have the same fields.
@@ -183,6 +186,13 @@ mod tests {
         );
         assert_eq!(regressions_for(json!([{ "name": "b", "shards": "3", "leader": 1 }])).len(), 2);
         assert_eq!(regressions_for(json!([])).len(), 1);
+    }
+
+    #[test]
+    fn allows_new_build_version() {
+        let before = exchange(json!({ "version": "0.1.0" }));
+        assert!(find_regressions(&before, &exchange(json!({ "version": "0.2.0" }))).is_empty());
+        assert_eq!(find_regressions(&before, &exchange(json!({ "version": 2 }))).len(), 1);
     }
 
     #[test]

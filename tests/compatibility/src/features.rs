@@ -9,9 +9,11 @@ use shardloom_harness::cluster::{Cluster, READY_TIMEOUT};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::call_path;
 use shardloom_harness::live::feed::{EventBlock, Feed};
+use shardloom_harness::s3::S3Server;
 use shardloom_harness::{ClusterOptions, HttpClient, live, until};
 
-use crate::record::{NODES, pack_backup, pack_nodes};
+use crate::backup::{pack_backup, pack_bucket};
+use crate::record::{NODES, pack_nodes};
 
 /// The subdirectory of a recording that holds this cluster. Builds before format level 9 have none.
 pub const FEATURES: &str = "features";
@@ -27,9 +29,8 @@ const EXPIRING_VALUE_BYTES: usize = 200 << 10;
 const LONG_TTL_MS: u64 = 3_000_000_000_000;
 const ZONES: [&str; 2] = ["UTC", "Europe/Berlin"];
 
-/// Builds the cluster with the binary under test, and saves its nodes and a backup in `destination`.
-pub fn record_features(destination: &Path) -> Result<()> {
-    fs::create_dir_all(destination)?;
+/// Builds the cluster with the binary under test, and saves its nodes and backups in `destination`.
+pub(crate) fn record_features(destination: &Path) -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     let object_scope = ["--state-scope", "object"];
     cluster.wait("format level 9", READY_TIMEOUT, |cluster| {
@@ -64,6 +65,7 @@ pub fn record_features(destination: &Path) -> Result<()> {
     }
 
     pack_backup(&cluster, destination)?;
+    pack_bucket(&cluster, &S3Server::start()?, destination)?;
     pack_nodes(&mut cluster, destination)
 }
 

@@ -9,28 +9,42 @@
 //! | `exchanges.json` | requests, each with the reply of that build |
 //! | `under-way/` | nodes and backup of another cluster, whose messages and timers have not run yet |
 //! | `features/` | nodes and backup of a cluster with feeds, calendar timers, large and expiring values |
-//! | `components.tar.gz` | one handler per language, built with that build's SDKs |
+//! | `tables/` | a node whose rows are all in table files, and its backup |
+//! | `sql/` | a node with SQL databases and applied migrations, and its backup |
+//! | `workflow-typescript/`, `workflow-python/` | a node with waiting workflow runs, and its backup |
+//! | `*/bucket.tar.gz` | the objects of a backup in a bucket |
+//! | `components.tar.gz` | conformance handlers, built with that build's SDKs |
 //!
-//! `cargo xtask record COMMIT` creates them with the binary that `SHARDLOOM_BIN` names.
+//! `components/` holds the deployed components, which all archives share.
+//!
+//! `cargo xtask record COMMIT` creates a recording with the binary that `SHARDLOOM_BIN` names.
 
+mod backup;
 mod components;
 mod exchange;
 mod features;
 mod pending_work;
 mod record;
+mod sql;
+mod tables;
 mod tarball;
+mod workflows;
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 use shardloom_harness::artefacts;
 
-pub use components::{COMPONENTS, record_components, verify_components};
+pub use backup::{BUCKET_ARCHIVE, restore_bucket, restore_directory};
+pub use components::{COMPONENTS, LANGUAGES, record_components, verify_components};
 pub use exchange::{Exchange, collect_exchanges, find_regressions};
-pub use features::{FEATURES, record_features, verify_features, verify_feed_resumes};
-pub use pending_work::{PENDING_WORK, record_pending_work, verify_pending_work};
-pub use record::{KEYS, WORKLOAD, record};
-pub use tarball::unpack;
+pub use features::{FEATURES, verify_features, verify_feed_resumes};
+pub use pending_work::{PENDING_WORK, verify_pending_work};
+pub use record::{CLUSTERS, COMPILE_FLAGS, KEYS, WORKLOAD, record, single_node};
+pub use sql::{SQL, verify_sql};
+pub use tables::{ROW_PREFIX, TABLES, table_rows, verify_tables};
+pub use tarball::{components_in, unpack};
+pub use workflows::{PYTHON_WORKFLOW, TYPESCRIPT_WORKFLOW, verify_workflow};
 
 /// Returns the directory that has one subdirectory per recording.
 pub fn recordings() -> PathBuf {

@@ -6,9 +6,11 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT};
 use shardloom_harness::command_line::CommandLine;
+use shardloom_harness::s3::S3Server;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
-use crate::record::{NODES, pack_backup, pack_nodes};
+use crate::backup::{pack_backup, pack_bucket};
+use crate::record::{NODES, pack_nodes};
 
 /// The subdirectory of a recording that holds this cluster.
 /// Recordings from versions that predate messaging do not have it.
@@ -19,9 +21,8 @@ const MESSAGES_PER_KEY: usize = 5;
 const WORKLOADS: [&str; 3] = ["billing", "shop", "rooms"];
 const OBJECT_SCOPE: [&str; 2] = ["--state-scope", "object"];
 
-/// Builds the cluster with the binary under test, and saves its nodes and a backup in `destination`.
-pub fn record_pending_work(destination: &Path) -> Result<()> {
-    std::fs::create_dir_all(destination)?;
+/// Builds the cluster with the binary under test, and saves its nodes and backups in `destination`.
+pub(crate) fn record_pending_work(destination: &Path) -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     // This limit leaves space for one message per shard, so the others wait at their senders.
     let tiny_state = [&OBJECT_SCOPE[..], &["--limit", "state_bytes=1"]].concat();
@@ -53,6 +54,7 @@ pub fn record_pending_work(destination: &Path) -> Result<()> {
         call("rooms", "keep", "passing 1 here")?;
     }
     pack_backup(&cluster, destination)?;
+    pack_bucket(&cluster, &S3Server::start()?, destination)?;
     pack_nodes(&mut cluster, destination)
 }
 

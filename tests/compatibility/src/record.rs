@@ -3,23 +3,61 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::Cluster;
 
+use crate::backup::pack_backup;
 use crate::exchange::collect_exchanges;
+use crate::features::{FEATURES, record_features};
+use crate::pending_work::{PENDING_WORK, record_pending_work};
+use crate::sql::{SQL, record_sql};
+use crate::tables::{TABLES, record_tables};
 use crate::tarball::pack;
+use crate::workflows::{PYTHON_WORKFLOW, TYPESCRIPT_WORKFLOW, record_workflow};
 
 /// The workload whose state is checked key by key.
 pub const WORKLOAD: &str = "counter";
 /// The number of its keys that have a value. The value of `key-N` is N.
 pub const KEYS: u64 = 40;
 pub(crate) const NODES: usize = 3;
+/// The cluster at the top of a recording. Each of the others has a subdirectory.
+const BASE: &str = "base";
+/// The names of the clusters of a recording.
+pub const CLUSTERS: [&str; 7] =
+    [BASE, PENDING_WORK, FEATURES, TABLES, SQL, TYPESCRIPT_WORKFLOW, PYTHON_WORKFLOW];
+/// Node flags that allow a debug build on a busy machine to compile Python.
+pub const COMPILE_FLAGS: [&str; 2] =
+    ["--set=timings.compile_ms=900000", "--set=timings.deploy_confirm_ms=900000"];
+
+/// Returns the options for one node with the shard count of the recordings. It compiles each component once,
+/// and has no replica that could hide lost rows.
+pub fn single_node() -> Result<ClusterOptions> {
+    Ok(ClusterOptions {
+        shards: 16,
+        flags: COMPILE_FLAGS.map(str::to_owned).into(),
+        ..ClusterOptions::new(1)?
+    })
+}
+
+/// Records one of [`CLUSTERS`] with the binary under test.
+pub fn record(cluster: &str, recording: &Path) -> Result<()> {
+    let destination = if cluster == BASE { recording.to_owned() } else { recording.join(cluster) };
+    fs::create_dir_all(&destination)?;
+    match cluster {
+        BASE => record_base(&destination),
+        PENDING_WORK => record_pending_work(&destination),
+        FEATURES => record_features(&destination),
+        TABLES => record_tables(&destination),
+        SQL => record_sql(&destination),
+        TYPESCRIPT_WORKFLOW | PYTHON_WORKFLOW => record_workflow(cluster, &destination),
+        _ => bail!("unknown cluster {cluster}"),
+    }
+}
 
 /// Creates and populates a cluster with the binary under test, and saves its data, a backup and its replies
 /// in `destination`.
-pub fn record(destination: &Path) -> Result<()> {
-    fs::create_dir_all(destination)?;
+fn record_base(destination: &Path) -> Result<()> {
     let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     cluster.deploy("counter", WORKLOAD, &["--config", "tone=calm", "--limit", "deadline_ms=5000"])?;
     cluster.deploy("kv", "kv", &[])?;
@@ -45,16 +83,9 @@ pub fn record(destination: &Path) -> Result<()> {
     pack_nodes(&mut cluster, destination)
 }
 
-/// Takes a backup and archives it.
-pub(crate) fn pack_backup(cluster: &Cluster, destination: &Path) -> Result<()> {
-    let backup = cluster.directory().join("backup");
-    cluster.cli(&["backup", &backup.display().to_string()])?;
-    pack(cluster.directory(), &["backup".to_owned()], &destination.join("backup.tar.gz"))
-}
-
 /// Stops the nodes and archives their data directories.
 pub(crate) fn pack_nodes(cluster: &mut Cluster, destination: &Path) -> Result<()> {
-    for node in (0..NODES).rev() {
+    for node in (0..cluster.size()).rev() {
         cluster.terminate(node)?;
     }
     let name = |path: &std::path::PathBuf| {

@@ -11,13 +11,15 @@ use std::sync::OnceLock;
 use anyhow::{Context, Result, bail};
 use shardloom_control::level::LEVEL;
 
+use crate::compile_cache;
+
 static BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
 static OLDER_BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
 
 /// The highest format level that [`older_binary`] reads, which is the level of the first release.
 pub const OLDER_LEVEL: u64 = 2;
 /// The highest format level that the latest release reads.
-pub const RELEASED_LEVEL: u64 = 9;
+pub const RELEASED_LEVEL: u64 = 10;
 /// The highest format level that [`binary`] reads.
 pub const NEWEST_LEVEL: u64 = LEVEL.0 as u64;
 
@@ -41,10 +43,19 @@ pub fn older_binary() -> Result<PathBuf> {
 }
 
 /// Returns a binary of the latest release: `SHARDLOOM_RELEASED_BIN` if set, or else [`binary`] capped at
-/// [`RELEASED_LEVEL`].
+/// [`released_binary_level`].
 pub fn released_binary() -> Result<PathBuf> {
     std::env::var_os("SHARDLOOM_RELEASED_BIN")
-        .map_or_else(|| binary_at_level(RELEASED_LEVEL), |path| Ok(path.into()))
+        .map_or_else(|| binary_at_level(released_binary_level()), |path| Ok(path.into()))
+}
+
+/// Returns the highest format level that [`released_binary`] reads. A simulated release stays below
+/// [`NEWEST_LEVEL`], because an upgrade from it would otherwise be only a restart.
+pub fn released_binary_level() -> u64 {
+    match std::env::var_os("SHARDLOOM_RELEASED_BIN") {
+        Some(_) => RELEASED_LEVEL,
+        None => RELEASED_LEVEL.min(NEWEST_LEVEL - 1),
+    }
 }
 
 /// Writes a wrapper script that runs the binary with its format level capped at `level`, and returns its
@@ -82,6 +93,12 @@ pub fn guest(name: &str) -> Result<PathBuf> {
         bail!("{} is missing: run `cargo xtask guests`", path.display());
     }
     Ok(path)
+}
+
+/// Links a component's cached code into the data directories `nodes`, ahead of a start or a restore. Deploys
+/// through a cluster do this themselves.
+pub fn link_compiled(component: &Path, nodes: &[PathBuf]) {
+    compile_cache::link_cached(&component.to_string_lossy(), nodes, || {});
 }
 
 /// Returns the workspace root.
@@ -131,8 +148,9 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 
 /// Returns the `target/PROFILE` directory that this program was built into.
 pub fn profile_directory() -> Result<PathBuf> {
-    // This program is target/PROFILE/deps/NAME or target/PROFILE/NAME.
+    // This program is in target/PROFILE, or in its `deps` or `examples`.
     let program = std::env::current_exe()?;
-    let directory = program.ancestors().skip(1).find(|path| !path.ends_with("deps"));
+    let directory =
+        program.ancestors().skip(1).find(|path| !path.ends_with("deps") && !path.ends_with("examples"));
     Ok(directory.context("this program has no parent directory")?.to_owned())
 }

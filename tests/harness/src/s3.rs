@@ -1,7 +1,6 @@
 //! Runs SeaweedFS as an S3 server, on 127.0.0.1 only and without telemetry.
 
 use std::fs::{self, File};
-use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::ops::Range;
 use std::path::PathBuf;
@@ -13,7 +12,7 @@ use serde_json::{Value, json};
 
 use crate::http::HttpClient;
 use crate::tool::run;
-use crate::{artefacts, until};
+use crate::{artefacts, capability, until};
 
 /// The bucket that the server starts with.
 pub const BUCKET: &str = "backups";
@@ -42,7 +41,10 @@ impl S3Server {
     pub fn start_or_skip() -> Result<Option<S3Server>> {
         match install() {
             Ok(_) => S3Server::start().map(Some),
-            Err(error) => Ok(writeln!(std::io::stderr(), "skipped, {error:#}").map(|()| None)?),
+            Err(error) => {
+                capability::skip(format_args!("{error:#}"));
+                Ok(None)
+            }
         }
     }
 
@@ -104,6 +106,11 @@ impl S3Server {
             }
         }
         Ok(keys)
+    }
+
+    /// Returns the contents of an object.
+    pub fn get(&self, key: &str) -> Result<Vec<u8>> {
+        Ok(HttpClient::new().request("GET", self.filer_url(key)).send()?.ensure_ok()?.body)
     }
 
     /// Creates or replaces an object.

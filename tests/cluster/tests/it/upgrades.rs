@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 use shardloom_harness::clients::run_clients;
 use shardloom_harness::cluster::{Cluster, EXIT_TIMEOUT, with_cluster};
 use shardloom_harness::durable_calls::DurableCallLoad;
-use shardloom_harness::{ClusterOptions, artefacts};
+use shardloom_harness::{ClusterOptions, artefacts, tool};
 
 use steady_load::under_load;
 
@@ -25,6 +25,8 @@ const CALLS_BETWEEN: u64 = 200;
 const OLDER: u64 = artefacts::OLDER_LEVEL;
 /// The highest format level that this build reads.
 const NEWEST: u64 = artefacts::NEWEST_LEVEL;
+/// The version of this build.
+const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The exit code of a build that is too old (`EX_PROTOCOL`).
 const EXIT_NEWER_BUILD: i32 = 76;
 /// More than enough entries for every node to snapshot the control log.
@@ -69,7 +71,9 @@ fn wait_for_blockers(cluster: &Cluster, node: usize, other_nodes: &[usize]) -> R
     let mut names: Vec<String> =
         other_nodes.iter().map(|other| cluster.id_of(*other)).collect::<Result<_>>()?;
     names.sort();
-    let message = |name: &String| format!("node {name} supports formats up to level {OLDER} (0.1.0)");
+    let output = tool::run(&artefacts::older_binary()?.to_string_lossy(), &["--version"])?;
+    let version = output.split_whitespace().nth(1).context("the older build prints no version")?;
+    let message = |name: &String| format!("node {name} supports formats up to level {OLDER} ({version})");
     let expected: Vec<String> = names.iter().map(message).collect();
     cluster.wait("the nodes that block the upgrade to be listed", WAIT_TIMEOUT, |cluster| {
         let formats = formats(cluster, node)?;
@@ -161,7 +165,7 @@ fn rolling_upgrade_fails_no_call() {
         })?;
         println!("{report:?}");
         let table = cluster.cli(&["nodes"])?;
-        ensure!(table.matches(&format!("0.1.0/{NEWEST}")).count() == 3, "{table}");
+        ensure!(table.matches(&format!("{VERSION}/{NEWEST}")).count() == 3, "{table}");
         ensure!(!table.contains("shardloom.formats"), "an internal label is shown\n{table}");
         let status = cluster.cli(&["status"])?;
         ensure!(status.contains(&format!("formats    level {NEWEST}\n")), "{status}");
@@ -231,7 +235,7 @@ fn mixed_builds_deliver_exactly_once() {
         })
     };
     with_cluster(options(), |cluster| {
-        wait_for_level(cluster, artefacts::RELEASED_LEVEL)?;
+        wait_for_level(cluster, artefacts::released_binary_level())?;
         DurableCallLoad::deploy(cluster)?;
         let load = DurableCallLoad { nodes: urls(cluster), clients: 2, name: "mixed".into() };
         let released_binary = cluster.node(0).binary.clone();

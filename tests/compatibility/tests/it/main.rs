@@ -2,6 +2,7 @@
 
 mod migration;
 mod recorded_cluster;
+mod tables;
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -9,12 +10,16 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_compatibility::{
-    COMPONENTS, Exchange, FEATURES, KEYS, PENDING_WORK, WORKLOAD, builds, collect_exchanges,
-    find_regressions, unpack, verify_components, verify_features, verify_feed_resumes, verify_pending_work,
+    BUCKET_ARCHIVE, COMPONENTS, Exchange, FEATURES, KEYS, LANGUAGES, PENDING_WORK, PYTHON_WORKFLOW, SQL,
+    TABLES, TYPESCRIPT_WORKFLOW, WORKLOAD, builds, collect_exchanges, find_regressions, restore_bucket,
+    restore_directory, single_node, verify_components, verify_features, verify_feed_resumes,
+    verify_pending_work, verify_sql, verify_tables, verify_workflow,
 };
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
+use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::call_path;
+use shardloom_harness::s3::S3Server;
 
 use recorded_cluster::RecordedCluster;
 
@@ -62,9 +67,7 @@ fn released_data_and_replies_stay_compatible() -> Result<()> {
 
 #[test]
 fn released_backups_restore() {
-    with_cluster(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }), |cluster| {
-        for_each_recording(|build| restore_and_verify(cluster, build))
-    });
+    with_cluster(single_node(), |cluster| for_each_recording(|build| restore_and_verify(cluster, build)));
 }
 
 #[test]
@@ -79,7 +82,7 @@ fn pending_work_runs_exactly_once() -> Result<()> {
             with_cluster(
                 ClusterOptions::new(1).map(|options| ClusterOptions { shards, ..options }),
                 |cluster| {
-                    restore(cluster, &recording)?;
+                    restore_directory(cluster, &recording)?;
                     verify_pending_work(&cluster.command_line())
                 },
             );
@@ -103,21 +106,79 @@ fn feeds_timers_and_values_survive_upgrade() -> Result<()> {
 #[test]
 fn timers_and_values_survive_restore() -> Result<()> {
     for recording in recorded(FEATURES)? {
-        with_cluster(
-            ClusterOptions::new(1).map(|options| ClusterOptions { shards: 16, ..options }),
-            |cluster| {
-                restore(cluster, &recording)?;
-                verify_features(cluster.node(0).addresses.http, &cluster.command_line())
-            },
-        );
+        with_cluster(single_node(), |cluster| {
+            restore_directory(cluster, &recording)?;
+            verify_features(cluster.node(0).addresses.http, &cluster.command_line())
+        });
     }
     Ok(())
 }
 
 #[test]
-fn released_components_run() -> Result<()> {
-    for archive in recorded(COMPONENTS)? {
-        with_cluster(ClusterOptions::new(1), |cluster| verify_components(cluster, &archive));
+fn tables_survive_upgrade_and_restore() -> Result<()> {
+    upgrade_and_restore(TABLES, |cli, _| verify_tables(cli))
+}
+
+#[test]
+fn sql_databases_match_their_migrations() -> Result<()> {
+    upgrade_and_restore(SQL, verify_sql)
+}
+
+#[test]
+fn typescript_workflow_runs_finish() -> Result<()> {
+    upgrade_and_restore(TYPESCRIPT_WORKFLOW, |cli, _| verify_workflow(cli))
+}
+
+#[test]
+fn python_workflow_runs_finish() -> Result<()> {
+    upgrade_and_restore(PYTHON_WORKFLOW, |cli, _| verify_workflow(cli))
+}
+
+#[test]
+fn released_bucket_backups_restore() -> Result<()> {
+    let Some(server) = S3Server::start_or_skip()? else { return Ok(()) };
+    let check = |part: &str, verify: fn(&Cluster, &Path) -> Result<()>| -> Result<()> {
+        for archive in recorded(&format!("{part}/{BUCKET_ARCHIVE}"))? {
+            let recording = archive.parent().context("the archive has no directory")?;
+            with_cluster(single_node(), |cluster| {
+                restore_bucket(cluster, &server, recording)
+                    .and_then(|()| verify(cluster, recording))
+                    .with_context(|| archive.display().to_string())
+            });
+        }
+        Ok(())
+    };
+    check(PENDING_WORK, |cluster, _| verify_pending_work(&cluster.command_line()))?;
+    check(FEATURES, |cluster, _| verify_features(cluster.node(0).addresses.http, &cluster.command_line()))?;
+    check(TABLES, |cluster, _| verify_tables(&cluster.command_line()))?;
+    check(SQL, |cluster, recording| verify_sql(&cluster.command_line(), recording))?;
+    check(TYPESCRIPT_WORKFLOW, |cluster, _| verify_workflow(&cluster.command_line()))
+}
+
+#[test]
+fn released_components_run() {
+    let languages: Vec<&str> = LANGUAGES.into_iter().filter(|language| *language != "python").collect();
+    with_cluster(single_node(), |cluster| verify_components(cluster, &recorded(COMPONENTS)?, &languages));
+}
+
+#[test]
+fn released_python_components_run() {
+    with_cluster(single_node(), |cluster| verify_components(cluster, &recorded(COMPONENTS)?, &["python"]));
+}
+
+/// Runs `verify` on the data directories of `part` in every recording, and then on its restored backup.
+fn upgrade_and_restore(part: &str, verify: fn(&CommandLine, &Path) -> Result<()>) -> Result<()> {
+    for recording in recorded(part)? {
+        let mut upgraded_cluster = RecordedCluster::open(&recording)?;
+        let result =
+            upgraded_cluster.wait().and_then(|()| verify(&upgraded_cluster.command_line(), &recording));
+        result.with_context(|| format!("{}\n{}", recording.display(), upgraded_cluster.logs()))?;
+        // This adds the compiled components to the cache.
+        drop(upgraded_cluster);
+        with_cluster(single_node(), |cluster| {
+            restore_directory(cluster, &recording)?;
+            verify(&cluster.command_line(), &recording)
+        });
     }
     Ok(())
 }
@@ -129,14 +190,8 @@ fn recorded(part: &str) -> Result<Vec<PathBuf>> {
     Ok(paths)
 }
 
-fn restore(cluster: &Cluster, recording: &Path) -> Result<()> {
-    let directory = tempfile::tempdir()?;
-    unpack(&recording.join("backup.tar.gz"), directory.path())?;
-    cluster.cli(&["restore", &directory.path().join("backup").display().to_string()]).map(drop)
-}
-
 fn restore_and_verify(cluster: &Cluster, build: &Path) -> Result<()> {
-    restore(cluster, build)?;
+    restore_directory(cluster, build)?;
     check_all_keys(|key| Ok(cluster.call(0, WORKLOAD, key, "get", b"")?.ensure_ok()?.text()))?;
     let stored_value = cluster.call(0, "kv", "key-1", "get", b"")?.ensure_ok()?.text();
     ensure!(stored_value == "a value", "kv has {stored_value:?}");

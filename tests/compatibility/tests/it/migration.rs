@@ -180,8 +180,12 @@ fn legacy_rows(data: &Path) -> Result<Rows> {
     Ok(rows)
 }
 
+pub(crate) fn open_state(data: &Path) -> Result<StateStore> {
+    Ok(StateStore::open(&data.join("state"), &disk_space(data)?, StoreOptions::default())?)
+}
+
 fn migrated_rows(data: &Path) -> Result<Rows> {
-    let store = StateStore::open(&data.join("state"), &disk_space(data)?, StoreOptions::default())?;
+    let store = open_state(data)?;
     let mut rows = Rows::new();
     for group in store.groups() {
         for (key, value) in store.scan(group, Scan::ALL)? {
@@ -191,13 +195,27 @@ fn migrated_rows(data: &Path) -> Result<Rows> {
     Ok(rows)
 }
 
-/// Runs a test on every recorded cluster of every release.
-fn for_each_cluster(mut test: impl FnMut(&mut Migration, &Path) -> Result<()>) -> Result<()> {
-    for recording in [builds()?, recorded(PENDING_WORK)?, recorded(FEATURES)?].concat() {
-        let mut migration = Migration::unpack(&recording)?;
-        let result = test(&mut migration, &recording);
-        result.with_context(|| format!("{}\n{}", recording.display(), migration.cluster.logs()))?;
+/// Runs a test on every recorded cluster that has a `state.db`.
+fn for_each_cluster(test: impl FnMut(&mut Migration, &Path) -> Result<()>) -> Result<()> {
+    for_each_of(&[builds()?, recorded(PENDING_WORK)?, recorded(FEATURES)?].concat(), test)
+}
+
+/// Runs a test on each of `recordings` that has a `state.db`.
+fn for_each_of(
+    recordings: &[PathBuf],
+    mut test: impl FnMut(&mut Migration, &Path) -> Result<()>,
+) -> Result<()> {
+    let mut count = 0;
+    for recording in recordings {
+        let archive = recording.join("nodes.tar.gz");
+        if tool::run("tar", &["--list", "--file", &archive.to_string_lossy()])?.contains("/state.db/") {
+            let mut migration = Migration::unpack(recording)?;
+            let result = test(&mut migration, recording);
+            result.with_context(|| format!("{}\n{}", recording.display(), migration.cluster.logs()))?;
+            count += 1;
+        }
     }
+    ensure!(count > 0, "no recording has a state.db");
     Ok(())
 }
 
@@ -212,9 +230,18 @@ fn seeded_random() -> Result<Random> {
 #[test]
 fn copies_every_row() -> Result<()> {
     // These recordings have the most rows. The long tests cover all of them.
-    recorded(FEATURES)?.iter().try_for_each(|recording| {
-        let mut migration = Migration::unpack(recording)?;
-        migration.complete(0).with_context(|| migration.cluster.logs())
+    for_each_of(&recorded(FEATURES)?, |migration, _| migration.complete(0))
+}
+
+/// A short form of [`survives_kills`], with one node of the largest recording.
+#[test]
+fn restarts_after_kill() -> Result<()> {
+    if !Capability::all_available(&[Capability::Compiler]) {
+        return Ok(());
+    }
+    let mut random = seeded_random()?;
+    for_each_of(&recorded(FEATURES)?, |migration, _| {
+        migration.interrupt_throughout(Interruption::Kill, &mut random).map(drop)
     })
 }
 

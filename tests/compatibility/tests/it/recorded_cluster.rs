@@ -2,15 +2,18 @@
 
 use std::fs;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use serde_json::Value;
-use shardloom_compatibility::unpack;
-use shardloom_harness::cluster::READY_TIMEOUT;
+use shardloom_compatibility::{COMPILE_FLAGS, components_in, unpack};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::network::Network;
 use shardloom_harness::process::NodeProcess;
-use shardloom_harness::{HttpClient, until};
+use shardloom_harness::{HttpClient, artefacts, until};
+
+/// The time allowed for the nodes to become ready, which may include compiling Python.
+const START_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub(crate) struct RecordedCluster {
     pub(crate) nodes: Vec<NodeProcess>,
@@ -38,13 +41,18 @@ impl RecordedCluster {
     /// Unpacks the data directories, and starts a node on each.
     pub(crate) fn open(recording: &Path) -> Result<RecordedCluster> {
         let mut cluster = RecordedCluster::unpack(recording)?;
+        let directories: Vec<_> = cluster.nodes.iter().map(NodeProcess::data_directory).collect();
+        for component in components_in(&directories[0])? {
+            artefacts::link_compiled(&component, &directories);
+        }
         cluster.start_all()?;
         Ok(cluster)
     }
 
     pub(crate) fn start(&mut self, node: usize) -> Result<()> {
         let peers: Vec<String> = self.nodes.iter().map(|node| node.addresses.peer.to_string()).collect();
-        self.nodes[node].start(&["--join".to_owned(), peers.join(",")])
+        self.nodes[node]
+            .start(&[["--join".to_owned(), peers.join(",")], COMPILE_FLAGS.map(str::to_owned)].concat())
     }
 
     pub(crate) fn start_all(&mut self) -> Result<()> {
@@ -66,7 +74,7 @@ impl RecordedCluster {
     }
 
     pub(crate) fn wait(&mut self) -> Result<()> {
-        until("all shards and workloads to be served", READY_TIMEOUT * 3, || {
+        until("all shards and workloads to be served", START_TIMEOUT, || {
             self.nodes.iter_mut().try_for_each(NodeProcess::check_alive)?;
             for node in 0..self.nodes.len() {
                 let request =

@@ -1,5 +1,5 @@
 //! A rolling upgrade of a cluster whose state has been flushed to its databases. With a real release in
-//! `SHARDLOOM_RELEASED_BIN`, each node migrates its `state.db`.
+//! `SHARDLOOM_RELEASED_BIN`, each node opens the tables that the release wrote.
 
 use std::fs;
 
@@ -54,7 +54,7 @@ fn survives_rolling_upgrade() {
         Ok(ClusterOptions { binary, shards: SHARDS, ..ClusterOptions::new(3)? })
     };
     with_cluster(options(), |cluster| {
-        wait_for_level(cluster, artefacts::RELEASED_LEVEL)?;
+        wait_for_level(cluster, artefacts::released_binary_level())?;
         deploy(cluster, "one")?;
         cluster.deploy("kv", "kv", &[])?;
         call_all(cluster, "put", value, |_| Vec::new())?;
@@ -69,17 +69,9 @@ fn survives_rolling_upgrade() {
             for node in 0..cluster.size() {
                 progress.wait_for_calls(CALLS_BETWEEN)?;
                 cluster.terminate(node)?;
-                let database = cluster.node(node).data_directory().join("state.db");
-                let must_migrate = database.exists();
                 start_newer(cluster, node)?;
                 cluster.wait_until_settled(WAIT_TIMEOUT)?;
                 let log = fs::read_to_string(cluster.node(node).log_path())?;
-                let migration = log.lines().find(|line| line.contains("migrated state.db"));
-                println!("node {node}: {}", migration.unwrap_or("nothing to migrate"));
-                ensure!(
-                    migration.is_some() == must_migrate && !database.exists(),
-                    "node {node} did not migrate"
-                );
                 // A node that had lost rows would fetch them from another replica, and hide the loss.
                 ensure!(!log.contains("damaged"), "node {node} found damage");
                 call_all(cluster, "get", |_| Vec::new(), value)?;
