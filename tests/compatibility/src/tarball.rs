@@ -1,6 +1,6 @@
 //! Directories as compressed archives.
 //!
-//! Every node and backup has a copy of each component, and Python's takes 6 MB compressed. An archive
+//! Every node and backup has a copy of each component, and Python's takes 8 MB compressed. An archive
 //! therefore has only an empty `DIGEST.shared` in place of `DIGEST.wasm`. The component itself is stored once
 //! for all recordings.
 
