@@ -11,7 +11,7 @@ use wit_bindgen_core::Files;
 use wit_component::ComponentEncoder;
 use wit_parser::Resolve;
 
-use crate::test::suite::Skips;
+use crate::suite::Skips;
 use crate::wasm_target::{repository, run, succeeds, tools};
 
 /// The WIT world of C shard handlers.

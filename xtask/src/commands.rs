@@ -74,7 +74,7 @@ impl Xtask {
 
 /// Replaces this process with `xtask-tools`, with the same arguments.
 fn exec_tools() -> Result<()> {
-    let program = step::build_debug("xtask-tools")?;
+    let program = step::build_for_tests("xtask-tools")?;
     let error = Command::new(&program).args(std::env::args_os().skip(1)).exec();
     Err(error).with_context(|| format!("cannot run {}", program.display()))
 }

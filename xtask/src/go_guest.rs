@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use shardloom_harness::artefacts;
 
 use crate::guest_build::{self, BuildStatus};
-use crate::test::runner;
-use crate::test::suite::Skips;
+use crate::runner;
+use crate::suite::Skips;
 use crate::wasm_target::{repository, run, succeeds, tools};
 
 /// The PyPI package of the compiler.

@@ -7,7 +7,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::foreign_guest::FOREIGN_GUESTS;
 use crate::guest_build::BuildStatus;
-use crate::test::Tier;
+use crate::suite::Tier;
 use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
@@ -48,10 +48,10 @@ const RUST_GUESTS: [&str; 30] = [
 /// Rust components that each have their own workspace, as a user's project would: the directory, the
 /// component name, and the first tier whose tests need it.
 const STANDALONE_GUESTS: [(&str, &str, Tier); 4] = [
-    ("examples/inventory", "inventory", Tier::Ci),
+    ("examples/inventory", "inventory", Tier::All),
     ("examples/url-shortener", "url-shortener", Tier::Quick),
-    ("sdk/rust/conformance", "conformance-rust", Tier::Ci),
-    ("sdk/rust/conformance-http", "conformance-http-rust", Tier::Ci),
+    ("sdk/rust/conformance", "conformance-rust", Tier::All),
+    ("sdk/rust/conformance-http", "conformance-http-rust", Tier::All),
 ];
 
 /// The C guests: a directory with one source file of the same name, its WIT world, and additional zig flags.
@@ -133,7 +133,7 @@ fn build_other_languages(tier: Tier) -> Result<Vec<PathBuf>> {
             .with_context(|| format!("building examples/{name}"))?;
         guests.push(install(&components, name, &component)?);
     }
-    if tier < Tier::Ci {
+    if tier < Tier::All {
         return Ok(guests);
     }
     for (name, module) in PYTHON_EXAMPLES {

@@ -7,8 +7,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result};
 
 use crate::guest_build::{self, BuildStatus};
-use crate::test::runner;
-use crate::test::suite::Skips;
+use crate::runner;
+use crate::suite::Skips;
 use crate::wasm_target::{repository, run, succeeds, tools};
 
 /// The Python client's optional dependency, as in its `pyproject.toml`.

@@ -7,7 +7,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result};
 
-use crate::test::Tier;
+use crate::suite::Tier;
 use crate::wasm_target::{apt_get, run, succeeds};
 
 struct SystemPackage {
@@ -33,8 +33,8 @@ const PACKAGES: [SystemPackage; 13] = [
     package("iproute2", "command -v ip", Tier::Ci),
     package("nftables", "command -v nft", Tier::Ci),
     package("e2fsprogs", "command -v mkfs.ext4", Tier::Ci),
-    package("sqlite3", "command -v sqlite3", Tier::Ci),
-    package("chromium", "command -v \"${CHROMIUM:-chromium}\" || command -v google-chrome", Tier::Ci),
+    package("sqlite3", "command -v sqlite3", Tier::All),
+    package("chromium", "command -v \"${CHROMIUM:-chromium}\" || command -v google-chrome", Tier::All),
     package("dnsmasq-base", "command -v dnsmasq", Tier::All),
     package("debootstrap", "command -v debootstrap", Tier::All),
     package("systemd-container", "command -v systemd-nspawn", Tier::All),

@@ -53,8 +53,10 @@ impl Toolchain {
         if let Some(rustc) = &self.rustc {
             command.env("RUSTC", rustc).env_remove("RUSTUP_TOOLCHAIN").env_remove("RUSTDOC");
         }
+        // This overrides each project's own linker setting. With different settings, the projects would
+        // rebuild their shared dependencies in every run.
+        command.env("CARGO_TARGET_WASM32_UNKNOWN_UNKNOWN_LINKER", self.linkers.join("wasm-component-ld"));
         let mut flags = vec![
-            format!("-Clinker={}", self.linkers.join("wasm-component-ld").display()),
             format!("-Clink-arg=--wasm-ld-path={}", self.linkers.join("gcc-ld/wasm-ld").display()),
             // The stack is placed first in memory, so that an overflow traps. Guests need only a small stack.
             "-Clink-arg=-zstack-size=65536".to_owned(),

@@ -4,8 +4,8 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::artefacts;
 use shardloom_harness::cluster::Cluster;
+use shardloom_harness::compile_cache;
 use shardloom_harness::s3::{BUCKET, S3Server};
 use tempfile::TempDir;
 
@@ -60,7 +60,7 @@ fn prepare_restore(cluster: &Cluster, recording: &Path) -> Result<TempDir> {
     let directory = tempfile::tempdir()?;
     unpack(&recording.join(DIRECTORY_ARCHIVE), directory.path())?;
     for component in components_in(&directory.path().join("backup"))? {
-        artefacts::link_compiled(&component, &cluster.data_directories());
+        compile_cache::link_cached(&component.to_string_lossy(), &cluster.data_directories(), || {});
     }
     Ok(directory)
 }

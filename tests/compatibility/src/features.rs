@@ -13,7 +13,7 @@ use shardloom_harness::s3::S3Server;
 use shardloom_harness::{ClusterOptions, HttpClient, live, until};
 
 use crate::backup::{pack_backup, pack_bucket};
-use crate::record::{NODES, pack_nodes};
+use crate::nodes::{NODES, pack_nodes};
 
 /// The subdirectory of a recording that holds this cluster. Builds before format level 9 have none.
 pub const FEATURES: &str = "features";

@@ -10,7 +10,7 @@ use shardloom_harness::s3::S3Server;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
 use crate::backup::{pack_backup, pack_bucket};
-use crate::record::{NODES, pack_nodes};
+use crate::nodes::{NODES, pack_nodes};
 
 /// The subdirectory of a recording that holds this cluster.
 /// Recordings from versions that predate messaging do not have it.

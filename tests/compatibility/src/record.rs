@@ -3,42 +3,28 @@
 use std::fs;
 use std::path::Path;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::Cluster;
 
 use crate::backup::pack_backup;
 use crate::exchange::collect_exchanges;
 use crate::features::{FEATURES, record_features};
+use crate::nodes::{NODES, pack_nodes};
 use crate::pending_work::{PENDING_WORK, record_pending_work};
 use crate::sql::{SQL, record_sql};
 use crate::tables::{TABLES, record_tables};
-use crate::tarball::pack;
 use crate::workflows::{PYTHON_WORKFLOW, TYPESCRIPT_WORKFLOW, record_workflow};
 
 /// The workload whose state is checked key by key.
 pub const WORKLOAD: &str = "counter";
 /// The number of its keys that have a value. The value of `key-N` is N.
 pub const KEYS: u64 = 40;
-pub(crate) const NODES: usize = 3;
 /// The cluster at the top of a recording. Each of the others has a subdirectory.
 const BASE: &str = "base";
 /// The names of the clusters of a recording.
 pub const CLUSTERS: [&str; 7] =
     [BASE, PENDING_WORK, FEATURES, TABLES, SQL, TYPESCRIPT_WORKFLOW, PYTHON_WORKFLOW];
-/// Node flags that allow a debug build on a busy machine to compile Python.
-pub const COMPILE_FLAGS: [&str; 2] =
-    ["--set=timings.compile_ms=900000", "--set=timings.deploy_confirm_ms=900000"];
-
-/// Returns the options for one node with the shard count of the recordings. It compiles each component once,
-/// and has no replica that could hide lost rows.
-pub fn single_node() -> Result<ClusterOptions> {
-    Ok(ClusterOptions {
-        shards: 16,
-        flags: COMPILE_FLAGS.map(str::to_owned).into(),
-        ..ClusterOptions::new(1)?
-    })
-}
 
 /// Records one of [`CLUSTERS`] with the binary under test.
 pub fn record(cluster: &str, recording: &Path) -> Result<()> {
@@ -81,16 +67,4 @@ fn record_base(destination: &Path) -> Result<()> {
     let exchanges = collect_exchanges(&cluster.url(0, ""), cluster.token())?;
     fs::write(destination.join("exchanges.json"), serde_json::to_string_pretty(&exchanges)? + "\n")?;
     pack_nodes(&mut cluster, destination)
-}
-
-/// Stops the nodes and archives their data directories.
-pub(crate) fn pack_nodes(cluster: &mut Cluster, destination: &Path) -> Result<()> {
-    for node in (0..cluster.size()).rev() {
-        cluster.terminate(node)?;
-    }
-    let name = |path: &std::path::PathBuf| {
-        path.file_name().and_then(|name| name.to_str()).map(str::to_owned).context("a data directory")
-    };
-    let nodes: Vec<String> = cluster.data_directories().iter().map(name).collect::<Result<_>>()?;
-    pack(cluster.directory(), &nodes, &destination.join("nodes.tar.gz"))
 }

@@ -12,7 +12,7 @@ use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::s3::S3Server;
 
 use crate::backup::{pack_backup, pack_bucket};
-use crate::record::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node};
 use crate::tables::wait_for_flush;
 
 /// The subdirectory of a recording that holds this node. Builds before format level 10 have none.

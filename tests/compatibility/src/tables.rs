@@ -11,7 +11,7 @@ use shardloom_harness::s3::S3Server;
 use shardloom_harness::until;
 
 use crate::backup::{back_up_to_bucket, pack_backup, pack_bucket};
-use crate::record::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node};
 
 /// The subdirectory of a recording that holds this node. Builds before format level 10 have none.
 pub const TABLES: &str = "tables";

@@ -10,7 +10,7 @@ use shardloom_harness::s3::S3Server;
 use shardloom_harness::until;
 
 use crate::backup::{pack_backup, pack_bucket};
-use crate::record::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node};
 
 /// The subdirectory of a recording with the TypeScript runs, and the name of their component.
 pub const TYPESCRIPT_WORKFLOW: &str = "workflow-typescript";

@@ -11,8 +11,6 @@ use std::sync::OnceLock;
 use anyhow::{Context, Result, bail};
 use shardloom_control::level::LEVEL;
 
-use crate::compile_cache;
-
 static BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
 static OLDER_BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
 
@@ -95,12 +93,6 @@ pub fn guest(name: &str) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Links a component's cached code into the data directories `nodes`, ahead of a start or a restore. Deploys
-/// through a cluster do this themselves.
-pub fn link_compiled(component: &Path, nodes: &[PathBuf]) {
-    compile_cache::link_cached(&component.to_string_lossy(), nodes, || {});
-}
-
 /// Returns the workspace root.
 pub fn workspace() -> PathBuf {
     let manifest_directory = Path::new(env!("CARGO_MANIFEST_DIR"));
@@ -114,9 +106,7 @@ fn build(args: &[&str], name: &str) -> Result<PathBuf> {
     let mut cargo = cargo();
     cargo.args(["build", "--quiet", "--locked"]).args(args);
     cargo.arg("--target-dir").arg(target);
-    if directory.ends_with("release") {
-        cargo.arg("--release");
-    }
+    cargo.args(["--profile", if directory.ends_with("release") { "release" } else { "test" }]);
     let status = cargo.status().context("cannot start cargo")?;
     if !status.success() {
         bail!("the binary `{name}` does not build: {status}");
@@ -148,9 +138,8 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 
 /// Returns the `target/PROFILE` directory that this program was built into.
 pub fn profile_directory() -> Result<PathBuf> {
-    // This program is in target/PROFILE, or in its `deps` or `examples`.
+    // This program is target/PROFILE/deps/NAME or target/PROFILE/NAME.
     let program = std::env::current_exe()?;
-    let directory =
-        program.ancestors().skip(1).find(|path| !path.ends_with("deps") && !path.ends_with("examples"));
+    let directory = program.ancestors().skip(1).find(|path| !path.ends_with("deps"));
     Ok(directory.context("this program has no parent directory")?.to_owned())
 }

@@ -31,7 +31,7 @@ use self::client::HandlerClient;
 use self::languages::{CLASS_LANGUAGES, GuestBuild, LANGUAGES};
 use self::results::{Column, Table};
 use self::style::WorkloadStyle;
-use crate::test::suite::Skips;
+use crate::suite::Skips;
 use crate::wasm_target::Toolchain;
 use crate::{step, wasm_target};
 
@@ -58,7 +58,7 @@ impl Conformance {
         let toolchain = wasm_target::ensure()?;
         // Some guests are built with the `shardloom` binary.
         if std::env::var_os("SHARDLOOM_BIN").is_none() {
-            artefacts::use_binary(step::build_debug("shardloom")?);
+            artefacts::use_binary(step::build_for_tests("shardloom")?);
         }
         let is_selected =
             |name: &str| self.language.is_empty() || self.language.iter().any(|selected| selected == name);
@@ -70,10 +70,9 @@ impl Conformance {
     }
 }
 
-/// Builds the guests in every language whose tools are installed, and runs the suites against them. The
-/// Python class takes long to build and compile, so it needs `include_all`.
-pub(crate) fn build_and_test(toolchain: &Toolchain, include_all: bool) -> Result<Skips> {
-    let guests = build(toolchain, |_| true, |name| include_all || name != "python")?;
+/// Builds the guests in every language whose tools are installed, and runs the suites against them.
+pub(crate) fn build_and_test(toolchain: &Toolchain) -> Result<Skips> {
+    let guests = build(toolchain, |_| true, |_| true)?;
     run_suites(&guests)?;
     Ok(guests.skips)
 }

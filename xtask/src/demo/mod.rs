@@ -28,6 +28,8 @@ use crate::{guests, step, wasm_target};
 /// The guest that is deployed, and its workload name.
 const WORKLOAD: &str = "word-count";
 const NODES: usize = 3;
+/// Few enough for an unoptimised build to fail over promptly.
+const SHARDS: u32 = 16;
 /// The interval at which the stream's progress is polled.
 const POLL: Duration = Duration::from_millis(5);
 /// A text that exists on every Debian machine.
@@ -48,7 +50,7 @@ impl Demo {
     pub(crate) fn run(self) -> Result<()> {
         let text = self.read_text()?;
         guests::build_one(&wasm_target::ensure()?, WORKLOAD)?;
-        artefacts::use_binary(step::build_debug("shardloom")?);
+        artefacts::use_binary(step::build_unoptimised()?);
 
         let is_interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
@@ -87,7 +89,7 @@ fn start() -> Result<Cluster> {
     let options = ClusterOptions {
         disks: DiskKind::default(),
         nodes: NODES,
-        shards: 1024,
+        shards: SHARDS,
         replicas: 3,
         network: Network::localhost(),
         binary: None,

@@ -11,6 +11,7 @@ pub(super) const TESTS: &[&str] = &[
     // Calls, messages and timers execute exactly once despite crashes.
     "lost_replies::lost_reply_call_executes_once",
     "messages::exactly_once_and_ordered_despite_crashes",
+    "delivery::redelivered_message_runs_once",
     "timers::timers_fire_once_despite_crashes",
     // A rolling upgrade fails no call and loses no state.
     "upgrades::rolling_upgrade_fails_no_call",
@@ -20,5 +21,10 @@ pub(super) const TESTS: &[&str] = &[
     // The data and components of every release keep working.
     "released_data_and_replies_stay_compatible",
     "released_backups_restore",
+    "released_bucket_backups_restore",
     "released_components_run",
+    "tables_survive_upgrade_and_restore",
+    "sql_databases_match_their_migrations",
+    "typescript_workflow_runs_finish",
+    "python_workflow_runs_finish",
 ];

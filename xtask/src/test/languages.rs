@@ -5,10 +5,10 @@ use std::process::Command;
 
 use anyhow::Result;
 
-use super::suite::Skips;
-use super::{client_packages, runner};
-use crate::javascript_guest;
+use super::client_packages;
+use crate::suite::Skips;
 use crate::wasm_target::{repository, succeeds};
+use crate::{javascript_guest, runner};
 
 /// The guest SDK and the guests that are tested with it. They are outside the workspace, because guest
 /// authors copy them.
@@ -55,9 +55,13 @@ pub(super) fn examples() -> Result<Skips> {
     Ok(skips)
 }
 
-/// Checks the dashboard's types against the API description, and runs it in a browser.
+/// Checks the dashboard's types against a node's API description.
+pub(super) fn dashboard_types() -> Result<Skips> {
+    npm_run("tests/page", "types", &[])
+}
+
 pub(super) fn dashboard() -> Result<Skips> {
-    Ok([npm_run("tests/page", "types", &[])?, npm_run("tests/page", "test", &[])?].concat())
+    npm_run("tests/page", "test", &[])
 }
 
 /// Runs npm packages in handlers on a node.

@@ -4,29 +4,18 @@ mod client_packages;
 mod guarantees;
 mod languages;
 pub mod nextest;
-mod package_checks;
-pub(crate) mod runner;
-pub mod suite;
+pub mod package_checks;
 
 use anyhow::{Result, ensure};
 use clap::Args;
 use shardloom_harness::artefacts;
 
 use self::nextest::Nextest;
-use self::suite::{Report, Suite};
+use crate::suite::{self, Report, Suite, Tier};
 use crate::wasm_target::Toolchain;
 use crate::{c_guest, conformance, go_guest, guests, python_guest, step, system_packages, wasm_target};
 
 pub(crate) use self::languages::{SDK_MANIFESTS, SDK_TARGET};
-
-/// A set of tests. Each tier includes the ones before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Tier {
-    Quick,
-    Default,
-    Ci,
-    All,
-}
 
 /// Run the unit tests, the simulation, in-process clusters, and the main paths on real processes.
 #[derive(Args)]
@@ -34,7 +23,7 @@ pub(crate) struct Test {
     /// Run only the Rust tests that start no cluster and no simulation.
     #[arg(long, group = "tier")]
     quick: bool,
-    /// Also test each guarantee under faults, the SDKs and the dashboard. A skipped test fails the run.
+    /// Also test each guarantee under faults, and the JavaScript and Python SDKs. A skip fails the run.
     #[arg(long, group = "tier", conflicts_with_all = ["package", "arguments"])]
     ci: bool,
     /// Run every test.
@@ -64,6 +53,9 @@ impl Test {
         }
         let suites = suite::select(suites, &self.suite)?;
         prepare(tier, &toolchain, self.install_packages)?;
+        if self.all {
+            package_checks::fetch();
+        }
         let report = Report(suite::run_all(&suites, |_| Ok(())));
         print!("{report}");
         report.ensure_no_failure()?;
@@ -104,29 +96,28 @@ pub fn prepare(tier: Tier, toolchain: &Toolchain, install_packages: bool) -> Res
     artefacts::use_binary(artefacts::profile_directory()?.join("shardloom"));
     if tier >= Tier::Ci {
         client_packages::install()?;
-        go_guest::fetch()?;
     }
     if tier == Tier::All {
-        package_checks::fetch();
+        go_guest::fetch()?;
     }
     Ok(())
 }
 
 /// Returns the suites of a tier that nextest does not run. Of the concurrent ones, the longest come first.
 pub fn other_suites(tier: Tier, toolchain: &Toolchain) -> Vec<Suite<'_>> {
-    let conformance = move || conformance::build_and_test(toolchain, tier == Tier::All);
     let suites = [
-        (Tier::Ci, Suite::concurrent("python-sdk", python_guest::test)),
-        (Tier::Ci, Suite::concurrent("conformance", conformance)),
         (Tier::Ci, Suite::concurrent("javascript-sdk", languages::javascript_sdk)),
-        (Tier::Ci, Suite::concurrent("rust-sdk", languages::rust_sdk)),
-        (Tier::Ci, Suite::concurrent("go-sdk", go_guest::test)),
-        (Tier::Ci, Suite::concurrent("c-sdk", c_guest::test)),
+        (Tier::Ci, Suite::concurrent("python-sdk", python_guest::test)),
+        (Tier::All, Suite::concurrent("conformance", || conformance::build_and_test(toolchain))),
+        (Tier::All, Suite::concurrent("go-sdk", go_guest::test)),
+        (Tier::All, Suite::concurrent("rust-sdk", languages::rust_sdk)),
+        (Tier::All, Suite::concurrent("examples", languages::examples)),
+        (Tier::All, Suite::concurrent("c-sdk", c_guest::test)),
         (Tier::Ci, Suite::concurrent("clients", languages::clients)),
-        (Tier::Ci, Suite::concurrent("examples", languages::examples)),
         (Tier::Default, Suite::concurrent("rust-docs", languages::rust_docs)),
+        (Tier::Ci, Suite::concurrent("dashboard-types", languages::dashboard_types)),
         // A browser and three nodes fill two cores.
-        (Tier::Ci, Suite::new("dashboard", languages::dashboard)),
+        (Tier::All, Suite::new("dashboard", languages::dashboard)),
         (Tier::All, Suite::new("npm-packages", languages::npm_packages)),
     ];
     suites.into_iter().filter(|(first_tier, _)| *first_tier <= tier).map(|(_, suite)| suite).collect()

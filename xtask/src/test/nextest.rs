@@ -9,9 +9,9 @@ use std::{fs, thread};
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::artefacts;
 
-use super::suite::Skips;
-use super::{Tier, guarantees, runner};
-use crate::cargo_tool;
+use super::guarantees;
+use crate::suite::{Skips, Tier};
+use crate::{cargo_tool, runner};
 
 /// The number of concurrent tests in addition to one per CPU. Cluster tests spend half their time waiting for
 /// leases and elections.

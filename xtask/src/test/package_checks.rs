@@ -20,7 +20,7 @@ const SCHEMAS: &str = "kubernetes-validate==1.37.0";
 type Installer = fn(&Path) -> Result<()>;
 
 /// Fetches any missing tools.
-pub(crate) fn fetch() {
+pub fn fetch() {
     let checks: [(&str, Installer); 3] =
         [("helm", helm), ("kubernetes-validate", schemas), ("debian", fresh_debian)];
     for (name, fetch) in checks {

@@ -19,7 +19,7 @@ pub struct BackupIndex {
     /// Identifies the cluster and its history of deletions and restores. While it stays the same, a shard's
     /// log position determines its rows.
     pub(super) generation: Digest,
-    /// The entry of a shard has the size of its rows and the digest of its [`ShardLayout`].
+    /// The entry of a shard has the size of its rows and the digest of its `ShardLayout`.
     pub manifest: BackupManifest,
     pub(super) components: Vec<Blob>,
     pub(super) shards: Vec<ShardLayout>,

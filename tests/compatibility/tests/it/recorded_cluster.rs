@@ -10,7 +10,7 @@ use shardloom_compatibility::{COMPILE_FLAGS, components_in, unpack};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::network::Network;
 use shardloom_harness::process::NodeProcess;
-use shardloom_harness::{HttpClient, artefacts, until};
+use shardloom_harness::{HttpClient, compile_cache, until};
 
 /// The time allowed for the nodes to become ready, which may include compiling Python.
 const START_TIMEOUT: Duration = Duration::from_secs(600);
@@ -43,7 +43,7 @@ impl RecordedCluster {
         let mut cluster = RecordedCluster::unpack(recording)?;
         let directories: Vec<_> = cluster.nodes.iter().map(NodeProcess::data_directory).collect();
         for component in components_in(&directories[0])? {
-            artefacts::link_compiled(&component, &directories);
+            compile_cache::link_cached(&component.to_string_lossy(), &directories, || {});
         }
         cluster.start_all()?;
         Ok(cluster)

@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use xtask::step;
-use xtask::test::suite::Skips;
+use xtask::suite::Skips;
 use xtask::wasm_target::{output, repository};
 
 use super::progress::Progress;

@@ -8,11 +8,10 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
+use xtask::suite::{self, Outcome, Report, Skips, Suite, SuiteResult, Tier};
 use xtask::test::nextest::Nextest;
-use xtask::test::suite::{self, Outcome, Report, Skips, Suite, SuiteResult};
-use xtask::test::{self, Tier};
 use xtask::wasm_target::{Toolchain, repository};
-use xtask::{step, wasm_target};
+use xtask::{step, test, wasm_target};
 
 use self::binaries::Binaries;
 use self::progress::Progress;
@@ -25,7 +24,7 @@ const RUST_PARTITIONS: usize = 4;
 const H2SPEC_TEST: &str = "test(=http2_suite::passes_h2spec)";
 const AUTOBAHN_TEST: &str = "test(=websocket_suite::passes_autobahn)";
 const PACKAGE_TESTS: &str = "binary_id(xtask-tools::it)";
-const UPGRADE_TEST: &str = "test(=upgrades::stored_state::survives_rolling_upgrade)";
+const UPGRADE_TESTS: &str = "test(=upgrades::stored_state::survives_rolling_upgrade) | test(=upgrades::mixed_builds_deliver_exactly_once)";
 
 /// Run every test, every kind of fault, an upgrade from the previous release, h2spec, Autobahn and the
 /// package tests.
@@ -109,7 +108,7 @@ fn suites<'a>(toolchain: &'a Toolchain, binaries: &'a Binaries) -> Vec<Suite<'a>
     let on_release = |filter| anyhow::Ok(nextest(filter).env("SHARDLOOM_BIN", binaries.dynamic()?));
     suites.extend([
         Suite::new("upgrade", move || {
-            on_release(UPGRADE_TEST)?.env("SHARDLOOM_RELEASED_BIN", binaries.previous()?).run()
+            on_release(UPGRADE_TESTS)?.env("SHARDLOOM_RELEASED_BIN", binaries.previous()?).run()
         }),
         Suite::new(name(OptionalTool::H2spec), move || on_release(H2SPEC_TEST)?.run()),
         Suite::new(name(OptionalTool::Autobahn), move || on_release(AUTOBAHN_TEST)?.run()),
@@ -131,6 +130,7 @@ fn packages(binaries: &Binaries) -> Result<Skips> {
     let binary = binaries.packaged()?;
     let arguments = [OsStr::new("package"), OsStr::new("--binary"), binary.as_os_str()];
     step::program(std::env::current_exe()?, arguments).run()?;
+    test::package_checks::fetch();
     nextest(PACKAGE_TESTS).env("SHARDLOOM_BIN", binary).run()
 }
 

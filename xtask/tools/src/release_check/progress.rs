@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use xtask::test::suite::{Outcome, SuiteResult};
+use xtask::suite::{Outcome, SuiteResult};
 use xtask::wasm_target::output;
 
 pub(super) struct Progress {

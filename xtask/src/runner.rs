@@ -8,7 +8,7 @@ use std::{env, iter};
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::artefacts;
 
-use super::suite::Skips;
+use crate::suite::Skips;
 use crate::wasm_target::repository;
 
 /// Returns a command in a directory of the repository, with the binary under test in its environment.
@@ -40,7 +40,7 @@ pub(crate) fn run(command: Command) -> Result<Skips> {
 }
 
 /// Runs a command, and passes each line of its standard output and error to `on_line`.
-pub(super) fn read_lines(mut command: Command, mut on_line: impl FnMut(&str)) -> Result<ExitStatus> {
+pub(crate) fn read_lines(mut command: Command, mut on_line: impl FnMut(&str)) -> Result<ExitStatus> {
     let (reader, writer) = io::pipe()?;
     command.stdin(Stdio::null()).stdout(writer.try_clone()?).stderr(writer);
     let mut child =

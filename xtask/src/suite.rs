@@ -10,6 +10,15 @@ use serde::{Deserialize, Serialize};
 /// The number of concurrent suites. Each keeps about one core busy.
 const CONCURRENT_SUITES: usize = 2;
 
+/// A set of tests. Each tier includes the ones before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Tier {
+    Quick,
+    Default,
+    Ci,
+    All,
+}
+
 /// The tests that did not run, with one line per test or group of tests.
 pub type Skips = Vec<String>;
 
