@@ -147,7 +147,9 @@ impl<'a> BucketUpload<'a> {
 
     /// Completes the backup by writing its index.
     pub fn finish(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
-        let (attempt, bucket, id) = (self.attempt.lock(), self.blobs.bucket, self.id());
+        let attempt = self.attempt.lock();
+        let bucket = self.blobs.bucket;
+        let id = self.id();
         let index = BackupIndex {
             format: index::FORMAT,
             generation: attempt.generation,
