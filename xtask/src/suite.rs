@@ -1,6 +1,7 @@
 //! Runs test suites, and summarises their results.
 
 use std::fmt;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
@@ -80,16 +81,19 @@ pub fn select<'a>(mut suites: Vec<Suite<'a>>, names: &[String]) -> Result<Vec<Su
     Ok(suites)
 }
 
-/// Runs each suite once, even if an earlier one has failed. Calls `on_result` as each suite ends.
+/// Runs each suite once, even if an earlier one has failed. Calls `on_result` as each suite ends. If that
+/// fails, so does the suite, and no further one starts.
 pub fn run_all(suites: &[Suite], on_result: impl Fn(&SuiteResult) -> Result<()> + Sync) -> Vec<SuiteResult> {
     let results = Mutex::new(Vec::new());
+    let is_stopped = AtomicBool::new(false);
     for group in suites.chunk_by(|first, second| first.is_concurrent && second.is_concurrent) {
-        let queue = Mutex::new(group.iter());
+        let queue = Mutex::new(group.iter().take_while(|_| !is_stopped.load(Ordering::SeqCst)));
         let worker = || {
             for suite in std::iter::from_fn(|| queue.lock().next()) {
                 let mut result = suite.execute();
                 if let Err(error) = on_result(&result) {
                     result.outcome = Outcome::Failed(format!("{error:#}"));
+                    is_stopped.store(true, Ordering::SeqCst);
                 }
                 eprint!("{result}");
                 results.lock().push(result);
@@ -173,5 +177,12 @@ mod tests {
         let suites = vec![Suite::new("rust", || Ok(Skips::new()))];
         let error = select(suites, &["rsut".to_owned()]).err().unwrap();
         assert_eq!(error.to_string(), "unknown suite rsut: choose from rust");
+    }
+
+    #[test]
+    fn stops_when_a_result_is_rejected() {
+        let suites = ["first", "second"].map(|name| Suite::new(name, || Ok(Skips::new())));
+        let report = Report(run_all(&suites, |_| bail!("the sources changed")));
+        assert_eq!(report.ensure_no_failure().unwrap_err().to_string(), "failed suites: first");
     }
 }
