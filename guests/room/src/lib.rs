@@ -12,6 +12,7 @@
 //! | `wait` | None | Unless the object was stopped: runs `add`, sends the ephemeral event `waiting`, and waits |
 //! | `later` | None | Sets a timer that calls `wait` |
 //! | `stop` | `deny` or any | Marks the object as stopped. `deny` fails the interrupt check |
+//! | `private` | None | Denies the caller, as the `authorize` of a class does |
 //! | `watch` | None | Opens a feed |
 //! | `list` | None | Returns the sorted names of the open sockets |
 //! | `whisper`, `kick` | A name | Sends a binary frame to that socket, or closes it |
@@ -45,6 +46,9 @@ impl Guest for Room {
                 run(&request, method, body).map(|text| if method == "add" { String::new() } else { text })?
             }
             "close" => note(&format!("left {body}"))?,
+            _ if request.method == "private" => {
+                return Err(Failure::Failed("not authorized to call private".to_owned()));
+            }
             _ if request.method == "watch" => return Ok(reply("", &[("shardloom-feed", "*")])),
             _ => run(&request, &request.method, &body)?,
         };

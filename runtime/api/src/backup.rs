@@ -6,7 +6,6 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Admin;
 use shardloom_protocol::saved::SavedWorkloadState;
-use shardloom_sharding::ids::Tail;
 
 use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Content, Endpoint, Verb};
@@ -45,7 +44,8 @@ pub const RELEASE: Endpoint<BackupQuery, (), Retained> = Endpoint::new(
 );
 /// Downloads a shard's state in the [`shard_file`](shardloom_protocol::shard_file) format.
 ///
-/// If the `If-None-Match` header is the shard's current [`shard_etag`], the response is 304 without a body.
+/// If the `If-None-Match` header is the shard's current `ETag`, the response is 304 without a body. The tag
+/// does not cover deletions of state, which hide rows without a write, so also compare [`DELETIONS`].
 pub const SHARD: Endpoint = Endpoint::new(
     Verb::Get,
     "/v1/admin/backup/shards/{shard}",
@@ -54,12 +54,6 @@ pub const SHARD: Endpoint = Endpoint::new(
     "Download a snapshot of a shard while it stays online",
 )
 .with_response_content(Content::Bytes("application/octet-stream"));
-
-/// Returns the entity tag of a shard whose log ends at `tail`. It does not cover deletions of state, which
-/// hide rows without writing to the log, so clients must also compare [`DELETIONS`].
-pub fn shard_etag(tail: Tail) -> String {
-    format!("\"{}-{}\"", tail.stamp.0, tail.position.0)
-}
 
 /// The backup that messages are retained for.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -74,6 +74,8 @@ codes! {
     Resharding = ("resharding", 503, "The shard is moving to another node", No),
     /// The shard has no owner.
     ShardUnavailable = ("shard-unavailable", 503, "The shard is unavailable", No),
+    /// An operator has made the workload or the cluster read-only.
+    Fenced = ("fenced", 503, "Writes are fenced", RolledBack),
     /// A queue is full.
     Overloaded = ("overloaded", 503, "The node is overloaded", No),
     /// The call exceeds a limit that applies to its key.

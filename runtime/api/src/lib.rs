@@ -33,6 +33,7 @@ pub mod credentials;
 pub mod endpoint;
 pub mod entry_time;
 pub mod events;
+pub mod fences;
 pub mod health;
 pub mod load;
 pub mod location;

@@ -27,6 +27,14 @@ pub const COMPLETE: Endpoint<(), (), Completed> = Endpoint::new(
     "Complete a backup; fails if state was deleted or restored since it started",
 );
 
+/// Records that a backup is stored. The client must have seen its operation running after its last read.
+pub const COMMIT: Endpoint<(), StoredBackup, Completed> = Endpoint::new(
+    Verb::Post,
+    "/v1/admin/operations/{id}/commit",
+    Admin,
+    Cluster,
+    "Record that a backup is stored",
+);
 /// Aborts an operation.
 pub const ABORT: Endpoint<(), (), Aborted> =
     Endpoint::new(Verb::Delete, "/v1/admin/operations/{id}", Admin, Cluster, "Abort an operation");
@@ -133,6 +141,14 @@ pub struct StartOperation {
     pub workload: Option<String>,
     /// The command that starts the operation.
     pub invocation: Invocation,
+}
+
+/// A backup that its client has stored.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct StoredBackup {
+    /// Whether the backup lacks unavailable shards.
+    pub partial: bool,
 }
 
 /// The reply to a completed backup.

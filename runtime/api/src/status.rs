@@ -8,6 +8,7 @@ use crate::certificates::Rotation;
 use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Endpoint, Verb};
 use crate::entry_time::Since;
+use crate::fences::Fences;
 use crate::moves::Moves;
 use crate::nodes::Node;
 use crate::operations::OperationSummary;
@@ -77,6 +78,10 @@ pub struct Status {
     pub canaries: Vec<Canary>,
     /// The running backups, restores and conversions to objects.
     pub operations: Vec<OperationSummary>,
+    /// The write fences in force.
+    pub fences: Fences,
+    /// When the last backup of all shards was stored, in milliseconds since the Unix epoch.
+    pub last_backup_unix_ms: Option<u64>,
     /// Warnings for operators, most severe first.
     pub warnings: Vec<String>,
     /// Suggested commands for resolving the warnings.

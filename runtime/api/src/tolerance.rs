@@ -48,8 +48,8 @@ pub fn removal_warning(nodes: &[Node], replicas: u32, id: &str) -> Option<String
     let after = project(&members, replicas);
 
     let mut losses = Vec::new();
+    let live = members.iter().filter(|node| node.state != NodeState::Silent).count();
     if after.voter_failures == 0 {
-        let live = members.iter().filter(|node| node.state != NodeState::Silent).count();
         losses.push(match live {
             0 => "no live node is left".to_owned(),
             1 => "one live node is left, and its failure would stop the cluster".to_owned(),
@@ -64,8 +64,8 @@ pub fn removal_warning(nodes: &[Node], replicas: u32, id: &str) -> Option<String
     if !zones.is_empty() {
         losses.push(format!("the loss of {zones} can stop the cluster or some of its shards"));
     }
-    if members.len() < replicas {
-        losses.push(format!("each shard can have only {} of {replicas} replicas", members.len()));
+    if live < replicas {
+        losses.push(format!("each shard can have only {live} of {replicas} replicas"));
     }
     (!losses.is_empty()).then(|| losses.join("; "))
 }

@@ -1,4 +1,4 @@
-//! Workflow runs: a read-only view of the rows that the SDKs' workflow libraries store in an object.
+//! Workflow runs: the rows that the SDKs' workflow libraries store in an object.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,6 +26,36 @@ pub const SHOW: Endpoint<WorkflowQuery, (), WorkflowDetails> = Endpoint::new(
     Workload,
     "Show a workflow run and its steps",
 );
+
+/// Signals or cancels a run, whatever callers the workload and its `authorize` accept. Needs format level 11.
+pub const CHANGE: Endpoint<(), WorkflowChange, WorkflowChanged> = Endpoint::new(
+    Verb::Post,
+    "/v1/workloads/{name}/workflow",
+    Admin,
+    Workload,
+    "Signal or cancel a workflow run",
+);
+
+/// An admin's change to a run.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct WorkflowChange {
+    /// The key of the run.
+    pub key: String,
+    /// `signal` or `cancel`.
+    pub method: String,
+    /// The name and value of a signal, or the optional reason for a cancellation.
+    #[serde(default)]
+    pub arguments: Vec<Value>,
+}
+
+/// The result of a change to a run.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct WorkflowChanged {
+    /// False if the run had already finished.
+    pub changed: bool,
+}
 
 /// Filters and pagination for listing runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]

@@ -19,8 +19,9 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::shard_file::{ShardFileDecoder, ShardFileHeader, ShardFilePart, StateRow};
 
 use crate::bucket_url::is_url;
+use crate::checksum;
 use crate::files::{BackupFiles, RowSink};
-use crate::manifest::{BackupManifest, FORMAT, FileEntry, ShardEntry, check_format};
+use crate::manifest::{BackupManifest, FileEntry, PARTIAL_FORMAT, ShardEntry, check_format};
 
 const MANIFEST: &str = "manifest.json";
 const MANIFEST_UNFINISHED: &str = "manifest.json.unfinished";
@@ -114,8 +115,9 @@ impl BackupDir {
             Err(error) => return Err(error).with_context(|| manifest.display().to_string()),
         };
         let read_error = || format!("cannot read {}", manifest.display());
-        check_format(&bytes, FORMAT).map_err(|error| anyhow!("{}: {error}", read_error()))?;
+        check_format(&bytes, PARTIAL_FORMAT).map_err(|error| anyhow!("{}: {error}", read_error()))?;
         let parsed_manifest: BackupManifest = serde_json::from_slice(&bytes).with_context(read_error)?;
+        checksum::verify(&bytes, &parsed_manifest.written_by).with_context(read_error)?;
         parsed_manifest.validate().with_context(read_error)?;
         Ok((
             BackupDir { path: path.to_owned(), lock: None },
@@ -177,7 +179,7 @@ impl BackupDir {
         }
         let unfinished_path = self.path.join(MANIFEST_UNFINISHED);
         let mut file = create(&unfinished_path)?;
-        serde_json::to_writer_pretty(&mut file, manifest)?;
+        file.write_all(&checksum::add(&serde_json::to_vec_pretty(manifest)?))?;
         file.sync_all()?;
         fs::rename(unfinished_path, self.path.join(MANIFEST))?;
         File::open(&self.path)?.sync_all()?;
@@ -367,7 +369,7 @@ mod tests {
     fn rejects_newer_format() {
         let temp_dir = tempfile::tempdir().unwrap();
         let directory = BackupDir::create(temp_dir.path()).unwrap();
-        let manifest = BackupManifest { format: FORMAT + 1, ..BackupManifest::new("c".into(), 0, 1) };
+        let manifest = BackupManifest { format: PARTIAL_FORMAT + 1, ..BackupManifest::new("c".into(), 0, 1) };
         directory.write_manifest(&manifest).unwrap();
         let error = BackupDir::open(temp_dir.path()).unwrap_err().to_string();
         assert!(error.contains("newer"), "{error}");

@@ -13,6 +13,7 @@
 
 pub mod bucket;
 pub mod bucket_url;
+mod checksum;
 pub mod dir;
 pub mod files;
 pub mod manifest;

@@ -1,7 +1,8 @@
 //! The JSON manifest of a backup, which holds everything except the shards' rows.
 //!
 //! ```text
-//! format              1
+//! checksum            covers all other fields
+//! format              1, or 2 if there are `missing_shards`
 //! cluster             the source cluster; like the time and the writer's version, only informational
 //! shard_count         the number of shard files; a restore into another count moves the rows
 //! workloads           deployed workloads: the current version in deploy format, and all metadata in `kept`
@@ -21,14 +22,18 @@ use std::collections::BTreeMap;
 use anyhow::ensure;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
+use shardloom_api::fences::Fences;
 use shardloom_api::spec_fields::SpecFields;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState, UndeployedWorkload};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::ids::{Epoch, Position, Tail};
 
-/// The format that this version writes, and the newest that it reads.
+/// The format of a backup that has all shards.
 pub const FORMAT: u32 = 1;
+/// The format of a partial backup, which older releases must not mistake for a complete one. It is the newest
+/// format that this version reads.
+pub(crate) const PARTIAL_FORMAT: u32 = 2;
 
 /// Checks that the `format` field of a JSON document is at most `supported`.
 pub fn check_format(json: &[u8], supported: u32) -> anyhow::Result<()> {
@@ -56,7 +61,7 @@ pub struct BackupManifest {
     pub shard_count: u32,
     /// The start time, in seconds since the Unix epoch. Informational only.
     pub begun_at_unix_s: u64,
-    /// The software version that wrote the backup. Informational only.
+    /// The software version that wrote the backup.
     pub written_by: String,
     /// The deployed workloads.
     pub workloads: Vec<WorkloadEntry>,
@@ -83,6 +88,12 @@ pub struct BackupManifest {
     pub components: Vec<FileEntry>,
     /// One entry per shard, in order.
     pub shards: Vec<ShardEntry>,
+    /// The shards that were unavailable. Their entries have no rows.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub missing_shards: Vec<u32>,
+    /// The write fences when the backup started. A restore does not set them.
+    #[serde(default, skip_serializing_if = "Fences::is_empty")]
+    pub fences: Fences,
 }
 
 /// A deployed workload.
@@ -136,6 +147,9 @@ pub struct ShardEntry {
     pub stamp: u64,
     /// The position of that entry.
     pub position: u64,
+    /// The tag with which the next backup asks whether the shard has changed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub etag: Option<String>,
 }
 
 impl ShardEntry {
@@ -163,7 +177,19 @@ impl BackupManifest {
             weigher_config: BTreeMap::new(),
             components: Vec::new(),
             shards: Vec::new(),
+            missing_shards: Vec::new(),
+            fences: Fences::default(),
         }
+    }
+
+    /// Records that a shard could not be read.
+    pub fn add_missing_shard(&mut self, shard: u32) {
+        self.format = PARTIAL_FORMAT;
+        self.missing_shards.push(shard);
+    }
+
+    pub fn is_partial(&self) -> bool {
+        !self.missing_shards.is_empty()
     }
 
     /// Adds the cluster's workload metadata.
@@ -328,6 +354,7 @@ mod tests {
             manifest.components.push(file(format!("components/{component}.wasm"), component.0[0]));
         }
         let shard = |shard| ShardEntry {
+            etag: None,
             shard,
             file: file(format!("shards/{shard:05}.state"), 7),
             rows: 1,

@@ -148,7 +148,7 @@ pub(crate) mod tests {
         let bytes = [header, encoder.rows(rows).unwrap(), encoder.finish()].concat();
         let (file, ()) =
             directory.write(BackupDir::shard_file(shard), |file| Ok(file.write_all(&bytes)?)).unwrap();
-        ShardEntry { shard, file, rows: rows.len() as u64, stamp: 1, position: 9 }
+        ShardEntry { shard, file, rows: rows.len() as u64, stamp: 1, position: 9, etag: None }
     }
 
     #[test]

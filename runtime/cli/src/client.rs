@@ -282,16 +282,16 @@ impl Client {
         idle_timeout: Duration,
         output: &mut impl Write,
     ) -> Result<(), ClientError> {
-        self.stream_with_status(outgoing, idle_timeout, output).map(drop)
+        self.stream_with_head(outgoing, idle_timeout, output).map(drop)
     }
 
-    /// Like [`Client::stream`], but returns the status of the response.
-    pub(crate) fn stream_with_status(
+    /// Like [`Client::stream`], but returns the status and headers of the response.
+    pub(crate) fn stream_with_head(
         &self,
         outgoing: OutgoingRequest<'_>,
         idle_timeout: Duration,
         output: &mut impl Write,
-    ) -> Result<StatusCode, ClientError> {
+    ) -> Result<(StatusCode, HeaderMap), ClientError> {
         let outgoing = OutgoingRequest { deadline: None, idle_timeout: Some(idle_timeout), ..outgoing };
         let (mut failed_attempts, mut rejection, mut hint) = (Vec::new(), None, NO_NODE_HINT);
         let in_flight = self.track_request(&outgoing);
@@ -318,8 +318,8 @@ impl Client {
                 }
             };
             drop(in_flight);
-            let status = reply.status();
-            return copy_body(server, reply, output).map(|()| status);
+            let head = (reply.status(), reply.headers().clone());
+            return copy_body(server, reply, output).map(|()| head);
         }
         Err(rejection.unwrap_or_else(|| ClientError::Unreachable {
             failure_details: failed_attempts.join("; "),

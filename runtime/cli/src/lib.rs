@@ -11,6 +11,7 @@
 // These macros panic if the reader has closed the pipe.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
+mod access_changes;
 mod agents;
 mod bars;
 pub mod client;

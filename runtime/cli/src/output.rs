@@ -93,3 +93,12 @@ pub fn is_broken_pipe(error: &anyhow::Error) -> bool {
     let broken = |error: &io::Error| error.kind() == io::ErrorKind::BrokenPipe;
     error.downcast_ref::<io::Error>().is_some_and(broken)
 }
+
+/// Fails a command whose listing lacks the items of unavailable shards, after it has printed the others.
+pub(crate) fn ensure_complete(unavailable_shards: usize) -> anyhow::Result<()> {
+    anyhow::ensure!(
+        unavailable_shards == 0,
+        "the list is incomplete: {unavailable_shards} shard(s) are unavailable; see `shardloom status`"
+    );
+    Ok(())
+}

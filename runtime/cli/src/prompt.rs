@@ -21,6 +21,16 @@ impl PromptMode {
         let is_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
         if is_terminal && !yes { Self::Interactive } else { Self::NonInteractive }
     }
+
+    /// The guard for every change that loses data or weakens access. A command calls it after it has resolved
+    /// its target and validated its input. At a terminal it asks for confirmation, and elsewhere it warns.
+    pub(crate) fn guard(self, consequences: &str) -> anyhow::Result<()> {
+        if self == Self::Interactive {
+            return confirm(consequences);
+        }
+        output::print_stderr(format!("shardloom: warning: {consequences}"));
+        Ok(())
+    }
 }
 
 /// Describes the consequences and asks for confirmation. Fails if the user declines.

@@ -2,6 +2,7 @@
 //! to [`level_10`] cover the later additions. An accidental change would lock out nodes at that level.
 
 mod level_10;
+mod level_11;
 mod level_2;
 mod level_3;
 mod level_4;

@@ -33,6 +33,7 @@ use crate::discovery::DiscoveryConfig;
 use crate::discovery::first_entries::FirstEntries;
 use crate::discovery::responder::{DiscoveryResponder, ResponderParts};
 use crate::discovery::rounds::DiscoveryOutcome;
+use crate::discovery::sighting::ClusterSighting;
 use crate::discovery::unjoined::discover;
 use crate::formats;
 use crate::gossip::GossipTiming;
@@ -169,7 +170,8 @@ pub async fn start_with(options: ClusterOptions, state: StateOptions) -> Result<
     let mut first = None;
     if let Some(discovery) = options.discovery.as_ref().filter(|_| storage.identity.cluster().is_none()) {
         let member = local_member(&options, storage.identity.node(), storage.recovery.disk);
-        match discover(discovery, options.listen_peer, &storage.identity, member).await? {
+        let sighting = ClusterSighting::in_directory(storage.dir.path());
+        match discover(discovery, options.listen_peer, &storage.identity, &sighting, member).await? {
             DiscoveryOutcome::New(entries) => first = Some(entries),
             DiscoveryOutcome::Existing(token, addresses) => {
                 let addresses = addresses.iter().map(ToString::to_string).collect();

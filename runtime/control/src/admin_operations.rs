@@ -326,6 +326,15 @@ impl AdminOperations {
         self.running.remove(&id);
     }
 
+    /// Marks a backup as completed if it was superseded or expired while its client stored it.
+    pub(crate) fn complete_overtaken_backup(&mut self, id: u64) {
+        for record in self.ended.iter_mut().filter(|record| record.operation.id == id) {
+            if matches!(record.ending, EndReason::Superseded | EndReason::Expired) {
+                record.ending = EndReason::Completed;
+            }
+        }
+    }
+
     /// Ends an operation at the entry `index`, and releases its locks.
     pub(crate) fn end(&mut self, id: u64, index: u64, end_reason: EndReason) {
         let Some(mut operation) = self.running.remove(&id) else { return };

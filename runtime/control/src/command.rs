@@ -77,6 +77,8 @@ pub enum ControlCommand {
     AdminStep(Box<AdminStep>),
     ReplaceFunction(Box<ReplaceFunction>),
     ConfigureWeigher(ConfigureWeigher),
+    // Level 11.
+    SetFence(SetFence),
 }
 
 impl ControlCommand {
@@ -126,6 +128,7 @@ impl ControlCommand {
             ControlCommand::AdminStep(step) => &**step,
             ControlCommand::ReplaceFunction(step) => &**step,
             ControlCommand::ConfigureWeigher(operation) => operation,
+            ControlCommand::SetFence(operation) => operation,
         }
     }
 

@@ -96,3 +96,15 @@ pub const UNIQUE_HOSTS: FormatLevel = FormatLevel(10);
 pub const WAITING_HANDLERS: FormatLevel = FormatLevel(10);
 /// Feeds carry the frames of WebSockets with hooks.
 pub const SOCKET_HOOKS: FormatLevel = FormatLevel(10);
+
+/// Operators can fence writes.
+pub const FENCES: FormatLevel = FormatLevel(11);
+/// Owners tag the contents of their shards, and the control log records when a backup was stored.
+pub const BACKUP_COMMITS: FormatLevel = FormatLevel(11);
+
+/// Only its sender can read the status of a message.
+pub const BOUND_MESSAGE_IDS: FormatLevel = FormatLevel(11);
+/// Nodes serve each other's admin API requests over the peer link.
+pub const API_TUNNELS: FormatLevel = FormatLevel(11);
+/// Owners run an admin's calls without authenticating a caller.
+pub const ADMIN_CALLS: FormatLevel = FormatLevel(11);

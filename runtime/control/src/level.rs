@@ -17,7 +17,7 @@ use shardloom_protocol::workload::WorkloadSpec;
 pub struct FormatLevel(pub u32);
 
 /// The newest level that this build can read. The build writes it once the cluster has reached that level.
-pub const LEVEL: FormatLevel = FormatLevel(10);
+pub const LEVEL: FormatLevel = FormatLevel(11);
 /// The oldest level that this build reads.
 pub const LEVEL_MIN: FormatLevel = FormatLevel(1);
 
@@ -47,6 +47,10 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
         resident,
         interrupting,
     } = spec;
+    // Older builds reject such a name when they decode it.
+    if hosts.iter().any(|host| host.as_str().ends_with(|character: char| character.is_ascii_digit())) {
+        return FormatLevel(11);
+    }
     if limits.event_bytes.is_some() || limits.subscribers.is_some() || *resident || !interrupting.is_empty() {
         return FormatLevel(10);
     }
@@ -137,5 +141,19 @@ mod tests {
         assert_eq!(from_labels(&labels), LEVEL);
         assert_eq!(without_label(labels), BTreeMap::from([("disk".to_owned(), "nvme".to_owned())]));
         assert_eq!(from_labels(&BTreeMap::new()), FormatLevel(1));
+    }
+
+    #[test]
+    fn host_that_ends_in_a_digit_needs_level_11() {
+        let level = |host: &str| {
+            Some(
+                required_by_spec(&WorkloadSpec {
+                    hosts: [host.parse().ok()?].into(),
+                    ..WorkloadSpec::default()
+                })
+                .0,
+            )
+        };
+        assert_eq!(["web", "web1", "127.0.0.1"].map(level), [Some(8), Some(11), None]);
     }
 }

@@ -2,6 +2,8 @@
 //! entry is applied, because two concurrent changes can both pass every earlier check. These checks do not
 //! apply below level 4.
 
+use std::collections::BTreeSet;
+
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{NodeId, Replica, ShardId};
@@ -13,6 +15,19 @@ use crate::outcome::ControlRejection;
 use crate::state::ControlState;
 
 impl ControlState {
+    /// Returns whether a member gets no replicas because it has no zone, while the named zones can hold one
+    /// each. It would take a zone's only replica, although it probably shares a zone with another one. A
+    /// member that already has replicas keeps them, so that zones can be introduced node by node.
+    pub fn is_unused_without_zone(&self, member: &Member) -> bool {
+        if !member.zone.is_empty() {
+            return false;
+        }
+        let active = self.members.values().filter(|other| other.standing == MembershipState::Active);
+        let zones = BTreeSet::from_iter(active.map(|other| &other.zone).filter(|zone| !zone.is_empty()));
+        zones.len() >= usize::from(self.settings.replicas()).max(2)
+            && self.committed_or_pending_replica_count(member.node) == 0
+    }
+
     pub(crate) fn member_mut(&mut self, node: NodeId) -> Result<&mut Member, ControlRejection> {
         self.members.get_mut(&node).ok_or(ControlRejection::UnknownNode { node })
     }

@@ -21,6 +21,7 @@ use crate::certificates::Certificates;
 use crate::erasures::Erasures;
 use crate::events::{Event, EventRing};
 use crate::exclusions::Exclusions;
+use crate::fences::Fences;
 use crate::history::{self, AbsenceReason, ProposalContext, ShardHistory};
 use crate::level::FormatLevel;
 use crate::member::{JoinRecords, Member};
@@ -76,6 +77,8 @@ pub struct ControlState {
     /// The workloads whose timers and incoming messages are paused.
     #[serde(skip)]
     pub paused: BTreeSet<String>,
+    #[serde(skip)]
+    pub fences: Fences,
     /// The workloads whose keys a deploy may map to other shards, each with the index of the entry that
     /// marked it. Nothing is written for these workloads, except as a [`FunctionLock`] permits.
     #[serde(skip)]
@@ -123,6 +126,9 @@ pub struct ControlState {
     /// The running backups, each with the time until which it needs delivered messages.
     #[serde(skip)]
     pub backups: BTreeMap<u64, u64>,
+    /// When the last backup of all shards was stored, in milliseconds since 1970.
+    #[serde(skip)]
+    pub last_backup_unix_ms: Option<u64>,
     /// The time until which senders retain acknowledged messages, in milliseconds since 1970.
     #[serde(skip)]
     pub messages_retained_until: u64,
@@ -159,6 +165,7 @@ impl ControlState {
             workloads: BTreeMap::new(),
             retired: BTreeMap::new(),
             paused: BTreeSet::new(),
+            fences: Fences::default(),
             movable: BTreeMap::new(),
             function_locks: BTreeMap::new(),
             secrets: Secrets::default(),
@@ -174,6 +181,7 @@ impl ControlState {
             objects_left: BTreeSet::new(),
             erasures: Erasures::default(),
             backups: BTreeMap::new(),
+            last_backup_unix_ms: None,
             messages_retained_until: 0,
             restores: Arc::default(),
             admin_operations: Arc::default(),

@@ -26,6 +26,7 @@ static const char *const CONNECTION_PRAGMAS[] = {
     "foreign_keys",             "query_only",         "recursive_triggers",  "reverse_unordered_selects",
     "ignore_check_constraints", "legacy_alter_table", "trusted_schema",      NULL,
 };
+static const char *const TRUE_WORDS[] = {"on", "true", "yes", NULL};
 static const char *const WRITE_KEYWORDS[] = {"INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", NULL};
 
 typedef struct {
@@ -42,6 +43,8 @@ static uint32_t options;
 static bool is_customized;
 // Whether this `execute` has changed rows or dropped a table.
 static bool may_orphan_rows;
+// The value that the statement being prepared assigns to `PRAGMA foreign_keys`, or -1.
+static int foreign_keys_setting;
 // The text that is running and its current statement, or NULL during the first statement.
 static const char *script, *script_position;
 
@@ -91,6 +94,9 @@ static int authorize_pragma(const char *name, const char *argument) {
   // A script that turned foreign keys back on would cascade the deletion of the next table that it rebuilds.
   if (options & MIGRATION && sqlite3_stricmp(name, "foreign_keys") == 0) return SQLITE_IGNORE;
   if (!is_listed(CONNECTION_PRAGMAS, name)) return SQLITE_IGNORE;
+  if (sqlite3_stricmp(name, "foreign_keys") == 0) {
+    foreign_keys_setting = is_listed(TRUE_WORDS, argument) || atoi(argument) > 0;
+  }
   is_customized = true;
   return SQLITE_OK;
 }
@@ -248,10 +254,13 @@ static void run_text(char *text, uint32_t bytes) {
   for (bool is_ok = *rest || host_check_parameter_count(0); is_ok && *rest; is_cacheable = false) {
     if (rest != first) script = text, script_position = rest;
     sqlite3_stmt *statement;
+    foreign_keys_setting = -1;
     if (sqlite3_prepare_v2(db, rest, -1, &statement, &rest) != SQLITE_OK) {
       fail_from_db();
       break;
     }
+    // SQLite ignores this pragma inside a transaction, and rebuilding a table would then empty its children.
+    if (foreign_keys_setting >= 0) sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, foreign_keys_setting, NULL);
     rest = skip_blank(rest);
     if (statement && is_cacheable && !*rest) {
       evict(&cache[CACHED_STATEMENTS_MAX - 1]);

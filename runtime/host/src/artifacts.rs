@@ -21,6 +21,7 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime};
 
+use rustix::io::Errno;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -91,7 +92,7 @@ impl Artifacts {
 
     /// Reads a component without verifying it. Returns `None` if it is not stored.
     pub(crate) fn read_component(&self, digest: &Digest) -> io::Result<Option<Vec<u8>>> {
-        ignore_not_found(fs::read(self.component_path(digest)))
+        ignore_not_found(File::open(self.component_path(digest)).and_then(read_intact_prefix))
     }
 
     pub(crate) fn has_component(&self, digest: &Digest) -> io::Result<bool> {
@@ -292,13 +293,20 @@ fn is_owned_by_us(metadata: &fs::Metadata) -> bool {
 }
 
 fn read_code_file<M: DeserializeOwned>(path: &Path) -> io::Result<Option<(M, Vec<u8>)>> {
-    let Some(mut file) = ignore_not_found(File::open(path))? else { return Ok(None) };
+    let Some(file) = ignore_not_found(File::open(path))? else { return Ok(None) };
     if !is_owned_by_us(&file.metadata()?) {
         return Ok(None);
     }
+    Ok(decode_code(read_intact_prefix(file)?))
+}
+
+/// Reads a file up to its first unreadable sector. The caller's checksum then detects the damage.
+fn read_intact_prefix(mut file: File) -> io::Result<Vec<u8>> {
     let mut bytes = Vec::new();
-    file.read_to_end(&mut bytes)?;
-    Ok(decode_code(bytes))
+    match file.read_to_end(&mut bytes) {
+        Err(error) if Errno::from_io_error(&error) != Some(Errno::IO) => Err(error),
+        _ => Ok(bytes),
+    }
 }
 
 fn decode_code<M: DeserializeOwned>(mut bytes: Vec<u8>) -> Option<(M, Vec<u8>)> {

@@ -83,7 +83,9 @@ impl Problem {
 
     /// Returns whether retrying the request is safe and may succeed.
     pub fn is_retryable(&self) -> bool {
-        self.executed == Executed::No && self.code.is_transient()
+        // Only running a call shows whether it writes, so a fence always stops it afterwards.
+        let is_fenced = self.code == Code::Fenced && self.executed == Executed::RolledBack;
+        is_fenced || self.executed == Executed::No && self.code.is_transient()
     }
 
     pub fn status(&self) -> StatusCode {
@@ -110,6 +112,7 @@ impl From<AccessError> for Problem {
             // No token was presented that could be at fault.
             AccessError::MissingCredentials(_)
             | AccessError::NodesOnly
+            | AccessError::NodeRemoved
             | AccessError::HostOnly
             | AccessError::AmbiguousPath => None,
             AccessError::UnknownToken => Some(INVALID_TOKEN.to_owned()),

@@ -52,6 +52,8 @@ pub enum BlockReason {
     /// A message's row cannot be decoded.
     #[error("{0}; other messages are not blocked. Upgrade the node that owns the sender's shard")]
     Unreadable(String),
+    #[error("the receiving workload is fenced")]
+    Fenced,
     /// The receiver or a disk is full.
     #[error("{0}")]
     Full(String),
@@ -80,6 +82,7 @@ impl BlockReason {
                 WaitReason::Deploy
             }
             BlockReason::Unreadable(_) => WaitReason::Upgrade,
+            BlockReason::Fenced => WaitReason::Operator,
             BlockReason::Full(_) => WaitReason::Capacity,
             BlockReason::Backup => WaitReason::Backup,
             BlockReason::NotServed(_) => WaitReason::Shard,

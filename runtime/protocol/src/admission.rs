@@ -30,8 +30,10 @@ impl FromStr for HostName {
         let name = text.trim().trim_end_matches('.').to_ascii_lowercase();
         let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_');
         let is_part = |part: &str| !part.is_empty() && part.chars().all(is_plain);
-        // A name that ends in a digit is taken for an IP address, which serves all workloads.
-        let is_name = name.split('.').all(is_part) && !name.ends_with(|c: char| c.is_ascii_digit());
+        // A name whose last label is a number is an IP address, which serves all workloads.
+        let is_address =
+            name.rsplit('.').next().is_some_and(|label| label.bytes().all(|byte| byte.is_ascii_digit()));
+        let is_name = name.split('.').all(is_part) && !is_address;
         if name.len() > HOST_BYTES_MAX || !is_name {
             return Err(HostNameError(text.to_owned()));
         }

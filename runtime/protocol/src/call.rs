@@ -176,6 +176,23 @@ pub enum GuestFailure {
     Failed(String),
 }
 
+/// The guest interface has no cases for these failures, so all SDKs report them with the same words.
+impl GuestFailure {
+    /// Returns whether a class's `authorize` has denied the caller.
+    pub fn is_denial(&self) -> bool {
+        let GuestFailure::Failed(text) = self else { return false };
+        text == "not authorized to connect" || text.starts_with("not authorized to call ")
+    }
+
+    /// Returns whether a class has rejected the call before any method ran.
+    pub fn precedes_method(&self) -> bool {
+        let is_unknown_method = |text: &str| {
+            text.contains(" has no public method \"") || text.starts_with("there is no method \"")
+        };
+        self.is_denial() || matches!(self, GuestFailure::Invalid(text) if is_unknown_method(text))
+    }
+}
+
 /// Whether a call that did not succeed was executed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]

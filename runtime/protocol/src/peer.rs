@@ -175,6 +175,15 @@ pub enum PeerRequest {
     /// Runs a request of an object's staged restore, on the shard's owner. Gets a call's reply. Since format
     /// level 10.
     RestoreObject(Box<RestoreCall>),
+    /// Waits until the node has applied this control log entry, and has committed the writes that it accepted
+    /// before. The reply lists the shards for which that holds. Since format level 11.
+    SettleWrites(u64),
+    /// Fetches a random number that identifies a shard's contents at a log position. Since format level 11.
+    ContentTag { shard: ShardId, tail: Tail },
+    /// Opens a tunnel that carries one HTTP request to the admin API. Since format level 11.
+    AdminApi,
+    /// Runs an admin's call, on the shard's owner. Gets a call's reply. Since format level 11.
+    AdminCall(Call),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -249,6 +258,7 @@ pub enum PeerReply {
     /// The replying node and its shards.
     DamagedShards((NodeId, Vec<ShardId>)),
     ReadDatabase(Result<DatabasePart, TransferError>),
+    ContentTag(Option<u64>),
 }
 
 /// The deployed workloads that one node cannot run, because it has not compiled one of their components.

@@ -3,7 +3,7 @@
 /// The condition that a timer or message waits for. If several apply, the first in this order is reported.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum WaitReason {
-    /// It is dead-lettered, or its workload is paused. Ends with `--run`, `--drop` or `resume`.
+    /// It is dead-lettered, or its workload is paused or fenced. Ends with an operator's command.
     Operator,
     /// The receiving workload is not deployed, or maps the key to no shard. Ends with a deploy.
     Deploy,

@@ -8,6 +8,7 @@
 //! In reading order:
 //! - [`exit`]: process exit codes for disk errors;
 //! - [`data_dir`]: the data directory, its lock, and durable writes of small files;
+//! - [`sectors`]: reads of files with unreadable sectors;
 //! - [`wal`]: the write-ahead log;
 //! - [`space`]: free disk space;
 //! - [`state`]: the storage engine for shard state. No other module uses lsm-tree;
@@ -19,6 +20,7 @@ pub mod data_dir;
 pub mod db;
 mod descriptors;
 pub mod exit;
+pub mod sectors;
 pub mod space;
 pub mod state;
 pub mod wal;

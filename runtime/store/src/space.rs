@@ -17,6 +17,10 @@ pub const LOG_RESERVE_BYTES: u64 = 64 << 20;
 /// Bytes that even work that frees space must leave for the log: twice the default segment size.
 const LAST_RESERVE_BYTES: u64 = 32 << 20;
 
+/// The disk counts as full with fewer free inodes, and until it has twice as many. They cover the tables and
+/// segments of the work that was already accepted.
+const FREE_INODES_MIN: u64 = 64;
+
 /// The free space thresholds for a disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SpaceWatermarks {
@@ -90,7 +94,10 @@ impl DiskSpace {
         inner.free.store(free, Ordering::Release);
         let mark =
             if inner.full.load(Ordering::Acquire) { inner.marks.high_bytes } else { inner.marks.low_bytes };
-        let is_full = free < mark || inner.log_out_of_space.load(Ordering::Acquire);
+        let inode_mark = if self.is_full() { 2 * FREE_INODES_MIN } else { FREE_INODES_MIN };
+        // A file system that allocates inodes on demand reports a total of 0.
+        let lacks_inodes = stat.f_files > 0 && stat.f_favail < inode_mark;
+        let is_full = free < mark || lacks_inodes || inner.log_out_of_space.load(Ordering::Acquire);
         inner.set_full(is_full);
         Ok(SpaceReport { free_bytes: free, full: is_full })
     }

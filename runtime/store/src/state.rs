@@ -141,7 +141,7 @@ impl StateStore {
                 manifest::write(dir, &manifest::encode(&layout))?;
                 layout
             }
-            None => return Err(DbError::damaged(dir, "its manifest is missing")),
+            None => return Err(DbError::damaged(dir, manifest::LOST)),
         };
         rewrite::recover_restored_tables(&mut layout)?;
         let used_tables = layout.tables();
@@ -234,7 +234,7 @@ impl StoreInner {
         new.groups.retain(|_, group| group.is_damaged || !group.runs.is_empty());
         let (old_tables, new_tables) = (old.tables(), new.tables());
         let encoded = manifest::encode(&new);
-        self.reserve.claim(Purpose::Cleanup, encoded.len() as u64)?;
+        self.reserve.claim(Purpose::Cleanup, manifest::disk_bytes(&encoded))?;
         let result = manifest::write(self.dir(), &encoded);
         // After any other error, either manifest may be on the disk.
         if !result.as_ref().is_err_and(DbError::is_no_space) {

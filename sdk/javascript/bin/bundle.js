@@ -17,6 +17,7 @@ import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js"
 import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
 import { SCAN_MODULES, WITHOUT_RANGES, needsRanges } from "./range-scans.js";
+import { textFiles } from "./text-files.js";
 import { withoutDom } from "./without-dom.js";
 
 const HTTP = "wasi:http/types@0.3.0";
@@ -171,11 +172,9 @@ async function bundleWith({ project, minify = false, define, plugins }) {
     metafile: true,
     logLevel: "silent",
     inject: [join(SDK, "src/web/env.js")],
-    // drizzle-kit imports its migrations without an attribute.
-    loader: { ".sql": "text" },
     ...PACKAGE_OPTIONS,
     define: { ...define, ...PACKAGE_OPTIONS.define },
-    plugins: [...plugins, nodeModules(), withoutDom, withoutNativeEncodings],
+    plugins: [...plugins, nodeModules(), withoutDom, withoutNativeEncodings, textFiles],
   });
   const outputs = Object.values(metafile.outputs);
   const used = outputs.flatMap((output) => Object.entries(output.inputs)).filter(([, { bytesInOutput }]) => bytesInOutput > 0);

@@ -93,6 +93,21 @@ test("a resident object is dropped when it is idle or evicted", async () => {
   assert.deepEqual(await cache.add(1), { total: 4, calls: 1 });
 });
 
+test("a resident object stays after a denied call and an unknown method", async () => {
+  class Guarded extends Durable {
+    static settings = { resident: true };
+    calls = 0;
+    authorize(method) { return method !== "secret"; }
+    @call count() { return ++this.calls; }
+    @call secret() {}
+  }
+  const guarded = world.object(Guarded, "ada");
+  await guarded.count();
+  await assert.rejects(guarded.secret(), /not authorized/);
+  await assert.rejects(guarded.missing(), /no public method/);
+  assert.equal(await guarded.count(), 2);
+});
+
 test("a subscription without a method reports that the class accepts no sockets", () => {
   class Plain extends Durable { @query count() {} }
   const handler = handlerFor(define(Plain));

@@ -10,6 +10,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { GLOBALS } from "../bin/globals.js";
 import { namedBy, usedBy } from "../bin/intl/named.js";
 import { POLYFILLS } from "../bin/polyfills.js";
+import { readTextFile } from "../bin/text-files.js";
 import { MENTIONS_NODE_GLOBAL, NODE_GLOBALS, NODE_GLOBAL_NAMES, bundledSource, resolveBundled } from "./packages.js";
 
 const here = (path) => new URL(path, import.meta.url).href;
@@ -70,7 +71,7 @@ export async function loadAsBuilt(url, context, next) {
   if (!url.startsWith("file:") || OF_SDK.some((part) => url.startsWith(part)) || POLYFILLS.test(url)) return next(url, context);
   const path = fileURLToPath(url);
   const made = (source) => ({ format: "module", source, shortCircuit: true });
-  if (context.importAttributes?.type === "text" || path.endsWith(".sql")) return made(`export default ${JSON.stringify(textOf(path))};`);
+  if (context.importAttributes?.type === "text" || path.endsWith(".sql")) return made(`export default ${JSON.stringify(readTextFile(path))};`);
   const isPackage = url.includes("/node_modules/");
   if (path.endsWith(".json") && !isPackage) return made(`${naming(namedBy(textOf(path)))}export default JSON.parse(${JSON.stringify(textOf(path))});`);
   const isTyped = /\.m?ts$/.test(path);

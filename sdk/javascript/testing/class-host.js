@@ -15,6 +15,8 @@ import { drive } from "./steps.js";
 const IDLE_MS = 60_000;
 /** A node lets any call wait for about this many milliseconds, whatever the workload's timeout. */
 const WAIT_MS_MIN = 60_000;
+/** A node keeps a resident instance after these rejections, because no method has run. */
+const PRECEDES_METHOD = /^not authorized to (call |connect$)| has no public method "/;
 /** @type {[string, string]} A node adds it to every query. */
 export const QUERY_HEADER = ["shardloom-query", "true"];
 /** @type {Record<string, new (message: string) => Error>} */
@@ -92,7 +94,12 @@ export class ClassHost {
     const instance = resident !== undefined && now - resident.usedAt < IDLE_MS ? resident.instance : handlerFor(definition);
     this.#residents.delete(key);
     underWay.onCommit = () => void (underWay.dropsInstance || this.#residents.set(key, { instance, usedAt: now }));
-    return instance.handle({ ...request, headers: [...headers, ["shardloom-resident", "true"]] });
+    try {
+      return instance.handle({ ...request, headers: [...headers, ["shardloom-resident", "true"]] });
+    } catch (error) {
+      if (PRECEDES_METHOD.test(Object(Object(error).payload ?? error).val)) this.#residents.set(key, { instance, usedAt: now });
+      throw error;
+    }
   }
 
   /**

@@ -93,6 +93,7 @@ def _read(path: str) -> str:
     with open(path, "rb") as file:
         data = file.read()
     try:
-        return data.decode().removeprefix("\ufeff")
+        encoding = "utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8"
+        return data.decode(encoding).removeprefix("\ufeff")
     except UnicodeDecodeError as error:
         raise ValueError(f"{path} is not UTF-8 (at byte {error.start}): save it as UTF-8") from None

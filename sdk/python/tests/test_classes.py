@@ -445,6 +445,12 @@ class Document(Durable, resident=True):
             self.erase()
         return self.words, self.calls
 
+    @call
+    def private(self) -> None: ...
+
+    def authorize(self, method: str) -> bool:
+        return method != "private"
+
     @query
     def calls_seen(self) -> int:
         return self.calls
@@ -457,6 +463,13 @@ class Residency(Base):
         self.assertEqual(bob.append("b"), (["b"], 1))
         self.assertEqual(ada.append("c"), (["a", "c"], 2))
         self.assertEqual(ada.calls_seen(), 0)
+
+    def test_denied_call_keeps_the_fields(self):
+        ada = world.object(Document, "ada")
+        ada.append("a")
+        with self.assertRaisesRegex(Refused, "not authorized"):
+            ada.private()
+        self.assertEqual(ada.append("b"), (["a", "b"], 2))
 
     def test_memory_is_dropped_after_a_failure_eviction_or_erasure(self):
         ada = world.object(Document, "ada")

@@ -34,6 +34,7 @@
 //! - [`external`]: a DNS server and a web server for the nodes' outbound requests.
 //! - [`mount`]: per-node file systems.
 //! - [`power`]: simultaneous power loss on all nodes.
+//! - [`bad_sector`]: makes a sector of a file unreadable.
 //! - [`failing_sync`]: makes a node's fdatasync fail.
 //! - [`crash_points`]: interrupts a node at a chosen file operation.
 //! - [`wrong_clock`]: steps a node's wall clock.
@@ -45,6 +46,7 @@
 //! - [`artefacts`]: locates the binary and the guests.
 
 pub mod artefacts;
+pub mod bad_sector;
 pub mod bank;
 pub mod bulk_rows;
 pub mod capability;

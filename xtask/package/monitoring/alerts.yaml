@@ -114,3 +114,43 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is evicting component instances frequently"
           description: "Raise limits.instances_max or the node's memory, or add nodes."
+
+      - alert: ShardloomBackupOld
+        expr: time() - (max by (job) (shardloom_last_backup_timestamp_seconds) > 0) > 36 * 3600
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The last complete backup is {{ $value | humanizeDuration }} old"
+          description: "Check the log of the backup job, and `shardloom operations`."
+
+      - alert: ShardloomNoFaultTolerance
+        expr: min by (job) (shardloom_node_failures_tolerated) == 0 and count by (job) (up{job="shardloom"}) >= 3
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "One more node failure can cause an outage"
+          description: "Run `shardloom status` to see which nodes or replicas are missing."
+
+      - alert: ShardloomStateDamaged
+        expr: shardloom_state_damaged_shards > 0 or increase(shardloom_state_damaged_tables_total[1h]) > 0
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has found damaged state on its disk"
+          description: "Check the disk's health. `shardloom status` shows the progress of the repair."
+
+      - alert: ShardloomCertificateExpires
+        expr: (shardloom_https_certificate_expiry_timestamp_seconds > 0) - time() < 14 * 86400
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The HTTPS certificate of {{ $labels.instance }} expires within 14 days"
+          description: "Replace its files. The node reloads them without a restart."
+
+      - alert: ShardloomWritesFenced
+        expr: max by (job) (shardloom_fenced_workloads) > 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} workload(s) have been read-only for an hour"
+          description: "`shardloom status` lists the fences, and `shardloom unfence` lifts one."

@@ -13,6 +13,9 @@ pub(super) const TESTS: &[&str] = &[
     "messages::exactly_once_and_ordered_despite_crashes",
     "delivery::redelivered_message_runs_once",
     "timers::timers_fire_once_despite_crashes",
+    // A procedure that copies data loses no write.
+    "fences::no_write_commits_after_a_fence",
+    "fences::changing_the_shard_function_loses_no_write",
     // A rolling upgrade fails no call and loses no state.
     "upgrades::rolling_upgrade_fails_no_call",
     "upgrades::stored_state::survives_rolling_upgrade",

@@ -1,15 +1,17 @@
 //! Blobs: the compressed, immutable objects that hold a backup's data.
 
+use std::collections::BTreeMap;
+
 use anyhow::Context;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use shardloom_protocol::digest::Digest;
 
-use super::client::Bucket;
+use super::client::{Bucket, ListedObject};
 use crate::bucket_url::BackupId;
 
-pub(super) const DIRECTORY: &str = "data";
+const DIRECTORY: &str = "data";
 /// The zstd level. Higher levels would make compression slower than most networks.
 const COMPRESSION_LEVEL: i32 = 3;
 
@@ -28,10 +30,14 @@ pub(super) fn digest(bytes: &[u8]) -> Digest {
     Digest(Sha256::digest(bytes).into())
 }
 
-/// Returns the backup that uploaded the object `key`, or `None` if the object is not a blob.
-pub(super) fn uploader(key: &str) -> Option<BackupId> {
-    let (backup, sha256) = key.strip_prefix(DIRECTORY)?.strip_prefix('/')?.split_once('/')?;
-    sha256.parse::<Digest>().ok().and(backup.parse().ok())
+/// Lists the stored blobs, each with the time of its upload.
+pub(super) fn list(bucket: &Bucket) -> anyhow::Result<BTreeMap<Blob, u64>> {
+    let parse = |object: ListedObject| {
+        let (backup, sha256) = object.key.strip_prefix(DIRECTORY)?.strip_prefix('/')?.split_once('/')?;
+        let blob = Blob { backup: backup.parse().ok()?, sha256: sha256.parse().ok()?, bytes: object.bytes };
+        (blob.key() == object.key).then_some((blob, object.modified_unix_s))
+    };
+    Ok(bucket.list(DIRECTORY)?.into_iter().filter_map(parse).collect())
 }
 
 impl Blob {

@@ -1,6 +1,7 @@
 //! Blocking access to the objects under a bucket's prefix.
 
 use std::any::Any;
+use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +22,8 @@ use crate::bucket_url::{BackupId, BucketUrl};
 /// seconds would fail a backup that has run for hours.
 const RETRY_DELAY_MIN: Duration = Duration::from_secs(2);
 
+/// Texts in the errors of services that lack an operation.
+const UNSUPPORTED: [&str; 3] = ["501 Not Implemented", "405 Method Not Allowed", "NotImplemented"];
 /// Texts in errors, and the fix for each.
 const HINTS: [(&str, &str); 4] = [
     ("NoSuchBucket", "Create the bucket, or check its name"),
@@ -52,6 +55,8 @@ pub struct Bucket {
     pub traffic: Arc<Traffic>,
     pub(super) reporter: Box<dyn Reporter>,
     store: Box<dyn ObjectStore>,
+    /// A client that deletes one object per request, for services without bulk deletion.
+    fallback_store: Option<Box<dyn ObjectStore>>,
     runtime: Runtime,
 }
 
@@ -70,8 +75,11 @@ impl Bucket {
         let builder = environment.builder()?.with_bucket_name(&url.bucket).with_http_connector(connector);
         let backoff = BackoffConfig { init_backoff: RETRY_DELAY_MIN, ..BackoffConfig::default() };
         let builder = builder.with_retry(RetryConfig { backoff, ..RetryConfig::default() });
-        let store = builder.build().map_err(|error| anyhow!("invalid AWS_* variable: {error}"))?;
-        Bucket::with_store(url, store, traffic, reporter)
+        let invalid = |error| anyhow!("invalid AWS_* variable: {error}");
+        let fallback = builder.clone().with_disable_bulk_delete(true).build().map_err(invalid)?;
+        let mut bucket = Bucket::with_store(url, builder.build().map_err(invalid)?, traffic, reporter)?;
+        bucket.fallback_store = Some(Box::new(PrefixStore::new(fallback, url.prefix.clone())));
+        Ok(bucket)
     }
 
     fn with_store(
@@ -86,6 +94,7 @@ impl Bucket {
             traffic,
             reporter,
             store: Box::new(PrefixStore::new(store, url.prefix.clone())),
+            fallback_store: None,
             runtime: runtime.context("cannot start the S3 client")?,
         })
     }
@@ -137,24 +146,32 @@ impl Bucket {
         self.runtime.block_on(objects.try_collect()).map_err(|error| self.explain("list", &error))
     }
 
-    /// Lists the IDs of the objects `DIRECTORY/ID.json`, oldest first.
-    pub(super) fn list_ids(&self, directory: &str) -> anyhow::Result<Vec<BackupId>> {
+    /// Lists the IDs of the objects `DIRECTORY/ID.json`, each with the time of its upload.
+    pub(super) fn list_ids(&self, directory: &str) -> anyhow::Result<BTreeMap<BackupId, u64>> {
         let parse = |object: &ListedObject| {
-            object.key.strip_prefix(directory)?.strip_prefix('/')?.strip_suffix(".json")?.parse().ok()
+            let id = object.key.strip_prefix(directory)?.strip_prefix('/')?.strip_suffix(".json")?;
+            Some((id.parse().ok()?, object.modified_unix_s))
         };
-        let mut ids: Vec<BackupId> = self.list(directory)?.iter().filter_map(parse).collect();
-        ids.sort_unstable();
-        Ok(ids)
+        Ok(self.list(directory)?.iter().filter_map(parse).collect())
     }
 
     /// Deletes objects. A missing object is not an error.
     pub(super) fn delete(&self, keys: impl IntoIterator<Item = String>) -> anyhow::Result<()> {
         let paths: Vec<ObjectPath> = keys.into_iter().map(ObjectPath::from).collect();
-        let results = self.store.delete_stream(stream::iter(paths).map(Ok).boxed());
-        self.runtime.block_on(results.collect::<Vec<_>>()).into_iter().try_for_each(|result| match result {
-            Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(()),
-            Err(error) => Err(self.explain("delete from", &error)),
-        })
+        let delete_with = |store: &dyn ObjectStore| {
+            let results = store.delete_stream(stream::iter(paths.clone()).map(Ok).boxed());
+            self.runtime.block_on(results.collect::<Vec<_>>()).into_iter().try_for_each(|result| match result
+            {
+                Ok(_) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+                Err(error) => Err(self.explain("delete from", &error)),
+            })
+        };
+        let is_unsupported =
+            |error: &anyhow::Error| UNSUPPORTED.iter().any(|text| error.to_string().contains(text));
+        match (delete_with(&*self.store), &self.fallback_store) {
+            (Err(error), Some(fallback)) if is_unsupported(&error) => delete_with(&**fallback),
+            (result, _) => result,
+        }
     }
 
     fn explain(&self, action: &str, error: &object_store::Error) -> anyhow::Error {

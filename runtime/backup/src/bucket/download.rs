@@ -20,43 +20,24 @@ use crate::files::{BackupFiles, RowSink};
 use crate::manifest::{BackupManifest, FileEntry, ShardEntry};
 use crate::parallel::map_shards;
 
-/// Downloads the index of backup `id`, or of the newest backup. Also returns the backup's ID, and the digest
-/// that identifies it in a restore.
-pub fn find(bucket: &Bucket, id: Option<BackupId>) -> anyhow::Result<(BackupId, BackupIndex, Digest)> {
-    let (url, ids, is_named) = (&bucket.url, index::list(bucket)?, id.is_some());
-    let id = id.or(ids.last().copied()).with_context(|| {
-        format!(
-            "{url} has no complete backup; use the URL that you passed to `shardloom backup`, or a full ID from \
-             `shardloom backups list`"
-        )
-    })?;
+/// Downloads the index of a backup. Also returns the digest that identifies the backup in a restore.
+pub fn find(bucket: &Bucket, id: BackupId) -> anyhow::Result<(BackupIndex, Digest)> {
+    let url = &bucket.url;
     let bytes = bucket.get(&index::key(id))?.with_context(|| {
         format!("{url} has no complete backup {id}; run `shardloom backups list {url}` to list the backups")
     })?;
-    let index = BackupIndex::parse(bucket, id, &bytes)?;
-    // After a disaster, the replacement cluster's schedule may already have added an empty backup.
-    if !is_named
-        && let Some(oldest) = ids.first().copied().filter(|oldest| *oldest != id)
-        && let Some(Ok(other)) =
-            bucket.get(&index::key(oldest))?.map(|bytes| BackupIndex::parse(bucket, oldest, &bytes))
-        && other.manifest.cluster != index.manifest.cluster
-    {
-        bucket.reporter.warn(format!(
-            "several clusters have backups under {url}, and the newest is of cluster {}. To \
-             select another, add its ID from `shardloom backups list {url}`",
-            index.manifest.cluster
-        ));
-    }
-    Ok((id, index, blob::digest(&bytes)))
+    Ok((BackupIndex::parse(bucket, id, &bytes)?, blob::digest(&bytes)))
+}
+
+/// Verifies the blobs that later backups read, but a restore does not.
+pub fn verify_auxiliary_blobs(bucket: &Bucket, index: &BackupIndex) -> anyhow::Result<()> {
+    let blobs = &BTreeSet::from_iter(index.blobs()) - &index.required_blobs();
+    map_shards(blobs, |blob| blob.decode(&blob.download(bucket)?).map(drop)).map(drop)
 }
 
 /// Returns the number of bytes that [`DownloadedBackup::fetch`] downloads.
 pub fn total_bytes(index: &BackupIndex) -> u64 {
-    required_blobs(index).iter().map(|blob| blob.bytes).sum()
-}
-
-fn required_blobs(index: &BackupIndex) -> BTreeSet<&Blob> {
-    index.shards.iter().flat_map(ShardLayout::row_blobs).chain(&index.components).collect()
+    index.required_blobs().iter().map(|blob| blob.bytes).sum()
 }
 
 pub struct DownloadedBackup {
@@ -74,7 +55,7 @@ impl DownloadedBackup {
         on_progress: impl Fn(u64) + Sync,
     ) -> anyhow::Result<(DownloadedBackup, BackupManifest)> {
         let scratch = ScratchFile::create()?;
-        let locations = map_shards(required_blobs(&index), |blob| {
+        let locations = map_shards(index.required_blobs(), |blob| {
             let range = scratch.append(&blob.download(bucket)?)?;
             on_progress(blob.bytes);
             Ok((*blob, range))

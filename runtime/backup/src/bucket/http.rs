@@ -12,7 +12,8 @@ use object_store::ClientOptions;
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
-use ureq::http::{Method, Request, Response};
+use object_store::path::Path as ObjectPath;
+use ureq::http::{Method, Request, Response, StatusCode};
 use ureq::{Agent, RequestExt};
 
 /// The time allowed for a request. The largest blobs then need about 30 KB/s.
@@ -54,6 +55,7 @@ pub(super) struct UreqConnector {
 impl UreqConnector {
     fn send(&self, request: Request<Bytes>) -> Result<Response<Vec<u8>>, ureq::Error> {
         let (head, body) = request.into_parts();
+        let is_listing = head.uri.query().is_some_and(|query| query.contains("list-type="));
         let agent = self.agents.for_url(&head.uri.to_string());
         self.traffic.sent.fetch_add(body.len() as u64, Ordering::Relaxed);
         let (total, idle) = (Some(REQUEST_TIMEOUT), Some(IDLE_TIMEOUT));
@@ -64,9 +66,18 @@ impl UreqConnector {
             let request = Request::from_parts(head, ()).with_agent(agent);
             request.configure().timeout_global(total).timeout_per_read(idle).run()
         };
-        let (head, mut body) = response?.into_parts();
-        let body = body.with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
+        let (mut head, mut body) = response?.into_parts();
+        let mut body = body.with_config().limit(RESPONSE_BYTES_MAX).read_to_vec()?;
         self.traffic.received.fetch_add(body.len() as u64, Ordering::Relaxed);
+        // S3 reports a stalled upload with 400, which `object_store` does not retry.
+        if head.status == StatusCode::BAD_REQUEST
+            && String::from_utf8_lossy(&body).contains("<Code>RequestTimeout</Code>")
+        {
+            head.status = StatusCode::REQUEST_TIMEOUT;
+        }
+        if is_listing && head.status.is_success() {
+            body = without_foreign_keys(&String::from_utf8_lossy(&body)).into_bytes();
+        }
         Ok(Response::from_parts(head, body))
     }
 }
@@ -106,5 +117,39 @@ fn error_kind(error: &ureq::Error) -> HttpErrorKind {
         | ureq::Error::HostNotFound
         | ureq::Error::ConnectionFailed => HttpErrorKind::Request,
         _ => HttpErrorKind::Unknown,
+    }
+}
+
+/// Removes the keys from a listing for which `object_store` would reject all of it, such as `data//x`. No
+/// backup writes such a key.
+fn without_foreign_keys(listing: &str) -> String {
+    let is_foreign = |entry: &str| {
+        let key = entry.split_once("<Key>").and_then(|(_, rest)| rest.split_once("</Key>"));
+        key.is_some_and(|(key, _)| {
+            !quick_xml::escape::unescape(key).is_ok_and(|key| ObjectPath::parse(key).is_ok())
+        })
+    };
+    listing
+        .split_inclusive("</Contents>")
+        .map(|part| match part.split_once("<Contents>") {
+            Some((before, entry)) if is_foreign(entry) => before,
+            _ => part,
+        })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listing_omits_only_foreign_keys() {
+        let listing = |keys: &[&str]| {
+            let entries =
+                Vec::from_iter(keys.iter().map(|key| format!("<Contents><Key>{key}</Key></Contents>")));
+            format!("<List><Name>b</Name>{}<IsTruncated/></List>", entries.concat())
+        };
+        let keys = ["p/data//x", "p/r&amp;d", "p/../x", "p/data/1", "p/a&#x9;b"];
+        assert_eq!(without_foreign_keys(&listing(&keys)), listing(&[keys[1], keys[3]]));
     }
 }

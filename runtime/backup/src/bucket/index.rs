@@ -1,5 +1,7 @@
 //! The index of a backup: its manifest, and the blobs that hold each shard and component.
 
+use std::collections::BTreeSet;
+
 use anyhow::{Context, ensure};
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
@@ -7,17 +9,19 @@ use shardloom_protocol::digest::Digest;
 use super::blob::{self, Blob};
 use super::client::Bucket;
 use crate::bucket_url::BackupId;
+use crate::checksum;
 use crate::manifest::{self, BackupManifest};
 
 const DIRECTORY: &str = "backups";
-/// The format that this version writes, and the newest that it reads.
-pub(super) const FORMAT: u32 = 1;
+/// The time by which an ID may be later than the upload of its index. S3 itself tolerates 15 minutes of clock
+/// skew, so only a clock that was plainly wrong exceeds this.
+const CLOCK_SKEW_MAX_S: u64 = 3_600;
 
 #[derive(Serialize, Deserialize)]
 pub struct BackupIndex {
     pub(super) format: u32,
     /// Identifies the cluster and its history of deletions and restores. While it stays the same, a shard's
-    /// log position determines its rows.
+    /// entity tag determines its rows.
     pub(super) generation: Digest,
     /// The entry of a shard has the size of its rows and the digest of its `ShardLayout`.
     pub manifest: BackupManifest,
@@ -71,9 +75,31 @@ pub(super) fn key(id: BackupId) -> String {
     format!("{DIRECTORY}/{id}.json")
 }
 
-/// Lists the complete backups, oldest first.
-pub fn list(bucket: &Bucket) -> anyhow::Result<Vec<BackupId>> {
-    bucket.list_ids(DIRECTORY)
+/// The position of a backup in the order of all backups.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct DatedId {
+    /// The time in the ID, or the bucket's time if the ID is from the future.
+    pub(super) unix_s: u64,
+    pub(super) id: BackupId,
+}
+
+impl DatedId {
+    pub(super) fn new(id: BackupId, uploaded_unix_s: u64) -> DatedId {
+        let is_plausible = id.unix_s <= uploaded_unix_s + CLOCK_SKEW_MAX_S;
+        DatedId { unix_s: if is_plausible { id.unix_s } else { uploaded_unix_s }, id }
+    }
+}
+
+/// Lists the backups that have an index, oldest first.
+pub(super) fn list_dated(bucket: &Bucket) -> anyhow::Result<Vec<DatedId>> {
+    let mut ids =
+        Vec::from_iter(bucket.list_ids(DIRECTORY)?.into_iter().map(|(id, time)| DatedId::new(id, time)));
+    ids.sort_unstable();
+    Ok(ids)
+}
+
+pub(super) fn list(bucket: &Bucket) -> anyhow::Result<Vec<BackupId>> {
+    Ok(list_dated(bucket)?.into_iter().map(|dated| dated.id).collect())
 }
 
 impl BackupIndex {
@@ -84,8 +110,9 @@ impl BackupIndex {
 
     pub(super) fn parse(bucket: &Bucket, id: BackupId, bytes: &[u8]) -> anyhow::Result<BackupIndex> {
         let parse = || {
-            manifest::check_format(bytes, FORMAT)?;
+            manifest::check_format(bytes, manifest::PARTIAL_FORMAT)?;
             let index: BackupIndex = serde_json::from_slice(bytes)?;
+            checksum::verify(bytes, &index.manifest.written_by)?;
             index.manifest.validate()?;
             ensure!(index.shards.len() == index.manifest.shards.len(), "a shard is missing");
             for (layout, entry) in index.shards.iter().zip(&index.manifest.shards) {
@@ -104,10 +131,30 @@ impl BackupIndex {
         self.shards.iter().flat_map(ShardLayout::blobs).chain(&self.components)
     }
 
+    /// Returns the blobs that a restore reads.
+    pub(super) fn required_blobs(&self) -> BTreeSet<&Blob> {
+        self.shards.iter().flat_map(ShardLayout::row_blobs).chain(&self.components).collect()
+    }
+
     /// Returns the size of the blobs that backup `id` uploaded for this index.
     pub fn bytes_added_by(&self, id: BackupId) -> u64 {
-        let added: std::collections::BTreeSet<&Blob> =
-            self.blobs().filter(|blob| blob.backup == id).collect();
+        let added: BTreeSet<&Blob> = self.blobs().filter(|blob| blob.backup == id).collect();
         added.iter().map(|blob| blob.bytes).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn id_from_the_future_sorts_by_its_upload() {
+        let bucket = Bucket::in_memory();
+        let now = shardloom_api::calendar::now_unix_ms() / 1_000;
+        let ids = [now - 600, now + 100_000_000, now + 600].map(|unix_s| BackupId::generate(unix_s).unwrap());
+        for id in ids {
+            bucket.put(&key(id), Vec::new()).unwrap();
+        }
+        assert_eq!(list(&bucket).unwrap(), ids);
     }
 }

@@ -1,5 +1,6 @@
 //! Deletes old backups, and then the blobs that no other backup needs.
 //!
+//! A backup is deleted only if enough newer ones are complete, so one always remains.
 //! Indexes are deleted before blobs, so an interrupted prune leaves only unused blobs.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,9 +12,10 @@ use serde::Serialize;
 use shardloom_api::calendar;
 
 use super::blob::{self, Blob};
-use super::client::{Bucket, ListedObject};
-use super::index::{self, BackupIndex};
-use super::marker::{self, UploadMarker};
+use super::catalog::{self, CatalogEntry};
+use super::client::Bucket;
+use super::index::{self, BackupIndex, DatedId};
+use super::marker::Phase;
 use crate::bucket_url::BackupId;
 
 /// The number of times that the references are read, if a backup completes during each reading.
@@ -33,13 +35,11 @@ impl Retention {
         self.keep.is_some() || self.keep_for.is_some()
     }
 
-    /// Selects the backups to delete from `ids`, which is sorted oldest first.
-    fn expired(&self, ids: &[BackupId], now_unix_s: u64) -> Vec<BackupId> {
-        let older = &ids[..ids.len().saturating_sub(self.keep.map_or(1, usize::from))];
-        let is_young = |id: &BackupId| {
-            self.keep_for.is_some_and(|age| now_unix_s.saturating_sub(id.unix_s) < age.as_secs())
-        };
-        older.iter().copied().filter(|id| self.is_set() && !is_young(id)).collect()
+    /// Returns whether to delete a backup of this age, given the number of newer complete backups.
+    fn expires(&self, age: Duration, newer: usize) -> bool {
+        self.is_set()
+            && newer >= self.keep.map_or(1, usize::from)
+            && self.keep_for.is_none_or(|limit| age >= limit)
     }
 }
 
@@ -67,64 +67,93 @@ pub struct PruneJob {
     pub dry_run: bool,
 }
 
+/// The indexes and markers that a prune deletes.
+#[derive(Default)]
+struct Deletions {
+    indexes: Vec<BackupId>,
+    markers: Vec<String>,
+}
+
 impl PruneJob {
     pub fn run(&self, bucket: &Bucket) -> anyhow::Result<PruneReport> {
         let now_unix_s = calendar::now_unix_ms() / 1_000;
+        let age = |unix_s: u64| Duration::from_secs(now_unix_s.saturating_sub(unix_s));
         // Only these can be deleted. Their uploader's marker or index is older than this listing.
-        let blobs = bucket.list(blob::DIRECTORY)?;
-        let (complete, markers) = (index::list(bucket)?, bucket.list(marker::DIRECTORY)?);
-        if blobs.is_empty() && complete.is_empty() && markers.is_empty() {
+        let blobs = blob::list(bucket)?;
+        let entries = catalog::read(bucket)?;
+        let uploads = Phase::Upload.list(bucket)?;
+        if blobs.is_empty() && entries.is_empty() && uploads.is_empty() {
             bail!("{} has no backups; use the URL that you passed to `shardloom backup`", bucket.url);
         }
-        let series = if self.all_clusters { vec![complete.clone()] } else { by_cluster(bucket, &complete)? };
-        let mut deleted =
-            Vec::from_iter(series.iter().flat_map(|ids| self.retention.expired(ids, now_unix_s)));
-        deleted.sort_unstable();
-        let (abandoned, incomplete): (Vec<BackupId>, Vec<BackupId>) =
-            marker::list(bucket)?.into_iter().partition(|id| {
-                let marker_key = marker::key(*id);
-                let own_blobs = blobs.iter().filter(|object| blob::uploader(&object.key) == Some(*id));
-                let own_objects = own_blobs.chain(markers.iter().filter(|object| object.key == marker_key));
-                let last_upload = own_objects.map(|object| object.modified_unix_s).max();
-                last_upload
-                    .is_some_and(|time| now_unix_s.saturating_sub(time) >= self.abandoned_after.as_secs())
-            });
-        let mut references = References::read(bucket, &deleted, &abandoned)
+        let is_expired = |dated: DatedId, cluster: Option<&str>| {
+            self.retention.expires(age(dated.unix_s), self.count_newer(&entries, dated, cluster))
+        };
+        let expired = entries.iter().filter(|entry| is_expired(entry.dated, entry.cluster()));
+        let mut deletions =
+            Deletions { indexes: expired.map(CatalogEntry::id).collect(), markers: Vec::new() };
+
+        // Whether all markers of a backup are deleted.
+        let mut is_abandoned = BTreeMap::new();
+        let mut decide = |phase: Phase, id, is_deleted: bool| {
+            deletions.markers.extend(is_deleted.then(|| phase.key(id)));
+            *is_abandoned.entry(id).or_insert(true) &= is_deleted;
+        };
+        for (id, started) in uploads {
+            let upload_times = blobs.iter().filter(|(blob, _)| blob.backup == id).map(|(_, time)| *time);
+            decide(Phase::Upload, id, age(upload_times.fold(started, u64::max)) >= self.abandoned_after);
+        }
+        for (id, started) in Phase::Commit.list(bucket)? {
+            let Some(marker) = Phase::Commit.fetch(bucket, id)? else { continue };
+            let is_idle = age(started) >= self.abandoned_after;
+            decide(
+                Phase::Commit,
+                id,
+                is_idle && is_expired(DatedId::new(id, started), marker.cluster.as_deref()),
+            );
+        }
+        let unfinished = is_abandoned.keys().filter(|id| entries.iter().all(|entry| entry.id() != **id));
+        let (abandoned, incomplete) = unfinished.copied().partition(|id| is_abandoned[id]);
+
+        let bytes_freed = self.delete(bucket, &deletions, blobs.into_keys().collect())?;
+        let clusters = BTreeSet::from_iter(entries.iter().filter_map(CatalogEntry::cluster));
+        Ok(PruneReport {
+            kept: entries.len() - deletions.indexes.len(),
+            deleted: deletions.indexes,
+            abandoned,
+            incomplete,
+            clusters: if self.all_clusters { 1 } else { clusters.len() },
+            bytes_freed,
+            dry_run: self.dry_run,
+        })
+    }
+
+    /// Counts the complete backups that take the place of an older one. Those of a new and empty cluster must
+    /// not displace the backups that it is meant to restore. An unknown `cluster` is that of the next backup.
+    fn count_newer(&self, entries: &[CatalogEntry], older: DatedId, cluster: Option<&str>) -> usize {
+        let newer = entries.iter().filter(|entry| entry.dated > older && entry.is_complete());
+        let cluster = cluster.or_else(|| newer.clone().next()?.cluster());
+        newer.filter(|entry| self.all_clusters || entry.cluster() == cluster).count()
+    }
+
+    /// Deletes indexes and markers, and then those of `blobs` that are unused. Returns their size.
+    fn delete(&self, bucket: &Bucket, deletions: &Deletions, mut blobs: Vec<Blob>) -> anyhow::Result<u64> {
+        let mut references = References::read(bucket, deletions)
             .context("nothing was deleted, because the data that is in use could not be determined")?;
         if !self.dry_run {
-            bucket.delete(deleted.iter().copied().map(index::key))?;
-            bucket.delete(abandoned.iter().copied().map(marker::key))?;
+            bucket.delete(deletions.indexes.iter().copied().map(index::key))?;
+            bucket.delete(deletions.markers.iter().cloned())?;
             // Again, because a backup that has started meanwhile may reuse the data of a deleted one.
-            references = References::read(bucket, &deleted, &abandoned).with_context(|| {
-                let ids = Vec::from_iter(deleted.iter().map(BackupId::to_string)).join(", ");
+            references = References::read(bucket, &Deletions::default()).with_context(|| {
+                let ids = Vec::from_iter(deletions.indexes.iter().map(BackupId::to_string)).join(", ");
                 format!("deleted the backups [{ids}], but not their data: run the command again")
             })?;
         }
-        let unused: Vec<ListedObject> =
-            blobs.into_iter().filter(|blob| references.is_unused(&blob.key)).collect();
-        let bytes_freed = unused.iter().map(|blob| blob.bytes).sum();
+        blobs.retain(|blob| references.is_unused(blob));
         if !self.dry_run {
-            bucket.delete(unused.into_iter().map(|blob| blob.key))?;
+            bucket.delete(blobs.iter().map(Blob::key))?;
         }
-        let kept = complete.len() - deleted.len();
-        let (clusters, dry_run) = (series.len(), self.dry_run);
-        Ok(PruneReport { deleted, abandoned, incomplete, kept, clusters, bytes_freed, dry_run })
+        Ok(blobs.iter().map(|blob| blob.bytes).sum())
     }
-}
-
-/// Groups backups by cluster, oldest first. The backups of a new and empty cluster must not displace those
-/// that it is meant to restore. A backup with an unreadable index counts towards the cluster of the next one.
-fn by_cluster(bucket: &Bucket, ids: &[BackupId]) -> anyhow::Result<Vec<Vec<BackupId>>> {
-    let (mut series, mut cluster) = (BTreeMap::<String, Vec<BackupId>>::new(), String::new());
-    for id in ids.iter().rev().copied() {
-        if let Some(Ok(index)) =
-            bucket.get(&index::key(id))?.map(|bytes| BackupIndex::parse(bucket, id, &bytes))
-        {
-            cluster = index.manifest.cluster;
-        }
-        series.entry(cluster.clone()).or_default().insert(0, id);
-    }
-    Ok(series.into_values().collect())
 }
 
 /// The blobs that complete and running backups need.
@@ -136,10 +165,10 @@ struct References {
 }
 
 impl References {
-    /// Reads all indexes except those of `deleted`, and all markers except those of `abandoned`.
-    fn read(bucket: &Bucket, deleted: &[BackupId], abandoned: &[BackupId]) -> anyhow::Result<References> {
+    /// Reads all indexes and markers except those in `ignored`.
+    fn read(bucket: &Bucket, ignored: &Deletions) -> anyhow::Result<References> {
         let mut references = References::default();
-        let mut known: BTreeSet<BackupId> = deleted.iter().copied().collect();
+        let mut known: BTreeSet<BackupId> = ignored.indexes.iter().copied().collect();
         for attempt in 0..=ATTEMPTS_MAX {
             let new: Vec<BackupId> =
                 index::list(bucket)?.into_iter().filter(|id| known.insert(*id)).collect();
@@ -152,17 +181,21 @@ impl References {
                 let index = BackupIndex::fetch(bucket, id)?;
                 references.keys.extend(index.iter().flat_map(BackupIndex::blobs).map(Blob::key));
             }
-            for id in marker::list(bucket)?.into_iter().filter(|id| !abandoned.contains(id)) {
-                let reuses = UploadMarker::fetch(bucket, id)?.unwrap_or_default().reuses;
-                references.uploaders.extend(reuses.into_iter().chain([id]));
+            // In the order in which a backup writes them.
+            for phase in [Phase::Upload, Phase::Commit] {
+                for id in
+                    phase.list(bucket)?.into_keys().filter(|id| !ignored.markers.contains(&phase.key(*id)))
+                {
+                    let reuses = phase.fetch(bucket, id)?.unwrap_or_default().reuses;
+                    references.uploaders.extend(reuses.into_iter().chain([id]));
+                }
             }
         }
         bail!("other backups keep completing; run the prune again")
     }
 
-    /// Returns false for objects that are not blobs.
-    fn is_unused(&self, key: &str) -> bool {
-        !self.keys.contains(key) && blob::uploader(key).is_some_and(|id| !self.uploaders.contains(&id))
+    fn is_unused(&self, blob: &Blob) -> bool {
+        !self.keys.contains(&blob.key()) && !self.uploaders.contains(&blob.backup)
     }
 }
 
@@ -172,7 +205,7 @@ mod tests {
 
     #[test]
     fn keeps_backup_if_either_rule_does() {
-        let ids = [10, 20, 30, 40].map(|unix_s| BackupId::generate(unix_s).unwrap());
+        let ages = [60, 70, 80, 90].map(Duration::from_secs);
         for (keep, keep_for, expired) in [
             (0, None, 0),
             (1, None, 3),
@@ -184,7 +217,8 @@ mod tests {
         ] {
             let retention =
                 Retention { keep: NonZeroUsize::new(keep), keep_for: keep_for.map(Duration::from_secs) };
-            assert_eq!(retention.expired(&ids, 100), ids[..expired], "{keep} {keep_for:?}");
+            let count = (0..4).filter(|newer| retention.expires(ages[*newer], *newer)).count();
+            assert_eq!(count, expired, "{keep} {keep_for:?}");
         }
     }
 
@@ -196,7 +230,7 @@ mod tests {
         let keys = || Vec::from_iter(bucket.list("data").unwrap().into_iter().map(|object| object.key));
         Blob::upload(&bucket, id, blob::digest(b"rows"), b"rows").unwrap();
         bucket.put("data/notes.txt", Vec::new()).unwrap();
-        bucket.put(&index::key(id), br#"{"format": 2}"#.to_vec()).unwrap();
+        bucket.put(&index::key(id), br#"{"format": 3}"#.to_vec()).unwrap();
         assert!(job.run(&bucket).is_err_and(|error| format!("{error:#}").contains("newer release")));
         assert_eq!(keys().len(), 2);
         bucket.delete([index::key(id)]).unwrap();

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::mem;
 
+use parking_lot::Mutex;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 
@@ -28,12 +29,14 @@ const BASE_AGE_MAX_S: u64 = 7 * 86_400;
 /// The number of keys by which a segment is recognized. One surviving key is enough.
 const SAMPLES: usize = 8;
 
-/// Uploads the blobs of one backup, unless the previous backup has them.
+/// Uploads the blobs of one backup, unless the bucket has them.
 pub(super) struct BlobWriter<'a> {
     pub(super) bucket: &'a Bucket,
     pub(super) id: BackupId,
     /// The previous backup's blobs that exist in the bucket, by digest.
     pub(super) reusable: HashMap<Digest, Blob>,
+    /// The blobs that this backup and interrupted ones have uploaded, by digest.
+    pub(super) uploaded: Mutex<HashMap<Digest, Blob>>,
 }
 
 impl BlobWriter<'_> {
@@ -42,10 +45,12 @@ impl BlobWriter<'_> {
     }
 
     fn store_as(&self, sha256: Digest, contents: &[u8]) -> anyhow::Result<Blob> {
-        match self.reusable.get(&sha256) {
-            Some(blob) => Ok(*blob),
-            None => Blob::upload(self.bucket, self.id, sha256, contents),
+        if let Some(blob) = self.reusable.get(&sha256).or(self.uploaded.lock().get(&sha256)) {
+            return Ok(*blob);
         }
+        let blob = Blob::upload(self.bucket, self.id, sha256, contents)?;
+        self.uploaded.lock().insert(sha256, blob);
+        Ok(blob)
     }
 
     pub(super) fn can_reuse(&self, blob: &Blob) -> bool {
@@ -54,8 +59,7 @@ impl BlobWriter<'_> {
 
     /// Returns whether this backup may contain a patch to the segment's base.
     pub(super) fn can_patch(&self, segment: &Segment) -> bool {
-        self.can_reuse(&segment.base)
-            && self.id.unix_s.saturating_sub(segment.base.backup.unix_s) < BASE_AGE_MAX_S
+        self.can_reuse(&segment.base) && self.id.unix_s.abs_diff(segment.base.backup.unix_s) < BASE_AGE_MAX_S
     }
 }
 
@@ -183,7 +187,12 @@ mod tests {
         rows: &[StateRow],
     ) -> (ShardLayout, u64) {
         let reusable = previous.blobs().map(|blob| (blob.sha256, *blob)).collect();
-        let blobs = BlobWriter { bucket, id: BackupId::generate(unix_s).unwrap(), reusable };
+        let blobs = BlobWriter {
+            bucket,
+            id: BackupId::generate(unix_s).unwrap(),
+            reusable,
+            uploaded: Mutex::default(),
+        };
         let mut writer = SegmentWriter::new(&blobs, &previous.segments);
         rows.iter().try_for_each(|row| writer.push(row.clone())).unwrap();
         let layout = ShardLayout { segments: writer.finish().unwrap(), ..ShardLayout::default() };

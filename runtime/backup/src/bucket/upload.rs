@@ -1,26 +1,27 @@
 //! Writes a backup to a bucket, and reuses the blobs of the previous backup.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fs::File;
 use std::io::{Read, Seek};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use parking_lot::Mutex;
 use shardloom_api::calendar;
 use shardloom_objects::in_flight::DeliveryMarks;
 use shardloom_objects::messages::sender_of_mark;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::shard_file::{decode_rows, encode_rows};
-use shardloom_sharding::ids::{ShardId, Tail};
+use shardloom_sharding::ids::ShardId;
 
 use super::blob::{self, Blob};
 use super::client::Bucket;
 use super::index::{self, BackupIndex, ShardLayout};
-use super::marker::{self, UploadMarker};
+use super::marker::{Phase, UploadMarker};
 use super::messages::{MessageRow, PendingMessages};
 use super::scratch::ScratchFile;
 use super::segments::{BlobWriter, SegmentWriter};
 use crate::bucket_url::BackupId;
+use crate::checksum;
 use crate::dir::{BackupDir, ShardReader};
 use crate::manifest::{BackupManifest, FileEntry, ShardEntry};
 use crate::parallel::map_shards;
@@ -33,11 +34,20 @@ pub enum BackupMode {
     Full,
 }
 
-/// A backup in progress. Dropping it removes its marker.
+/// A shard file from the cluster.
+pub struct ShardDownload {
+    pub file: File,
+    pub etag: Option<String>,
+}
+
+/// A backup in progress. If it fails after uploading data, its marker stays, so that the next one can reuse
+/// that data.
 pub struct BucketUpload<'a> {
     blobs: BlobWriter<'a>,
     mode: BackupMode,
     previous: Option<BackupIndex>,
+    /// The earlier backups whose blobs the marker protects.
+    reuses: BTreeSet<BackupId>,
     /// Holds the outgoing messages of all shards.
     scratch: ScratchFile,
     attempt: Mutex<UploadAttempt>,
@@ -54,32 +64,60 @@ struct UploadAttempt {
 }
 
 impl<'a> BucketUpload<'a> {
-    /// Chooses the previous backup, and protects its blobs from pruning.
+    /// Chooses the blobs to reuse, and protects them from pruning.
     pub fn start(bucket: &'a Bucket, mode: BackupMode) -> anyhow::Result<BucketUpload<'a>> {
         let scratch = ScratchFile::create()?;
-        let newest = index::list(bucket)?.pop();
+        let indexes = index::list_dated(bucket)?;
         // The new backup must sort last, even if another machine's clock was ahead.
-        let unix_s = (calendar::now_unix_ms() / 1_000).max(newest.map_or(0, |newest| newest.unix_s + 1));
+        let unix_s =
+            (calendar::now_unix_ms() / 1_000).max(indexes.last().map_or(0, |newest| newest.unix_s + 1));
         let id = BackupId::generate(unix_s)?;
-        let previous = match newest.filter(|_| mode == BackupMode::Incremental) {
-            Some(newest) => fetch_previous(bucket, newest)?,
-            None => None,
-        };
-        let reuses = previous.iter().flat_map(BackupIndex::blobs).map(|blob| blob.backup).collect();
-        UploadMarker { reuses }.write(bucket, id)?;
-        let blobs = BlobWriter { bucket, id, reusable: HashMap::new() };
-        let mut upload = BucketUpload { blobs, mode, previous: None, scratch, attempt: Mutex::default() };
-        // If the previous backup still exists, every prune that deletes it will see the marker.
-        if let (Some(previous), Some(newest)) = (previous, newest)
-            && index::list(bucket)?.contains(&newest)
-        {
-            let stored = bucket.list(blob::DIRECTORY)?.into_iter().map(|object| (object.key, object.bytes));
-            let stored: HashMap<String, u64> = stored.collect();
-            let intact = previous.blobs().filter(|blob| stored.get(&blob.key()) == Some(&blob.bytes));
-            upload.blobs.reusable = intact.map(|blob| (blob.sha256, *blob)).collect();
-            upload.previous = Some(previous);
+        let mut previous = None;
+        let mut interrupted = BTreeSet::new();
+        if mode == BackupMode::Incremental {
+            if let Some(newest) = indexes.last() {
+                previous = fetch_previous(bucket, newest.id)?.map(|index| (newest.id, index));
+            }
+            interrupted.extend(Phase::Upload.list(bucket)?.into_keys());
+            interrupted.retain(|id| indexes.iter().all(|dated| dated.id != *id));
+        }
+        let uploaders = previous.iter().flat_map(|(_, index)| index.blobs()).map(|blob| blob.backup);
+        let reuses: BTreeSet<BackupId> = uploaders.chain(interrupted.iter().copied()).collect();
+        Phase::Upload.write(bucket, id, &UploadMarker { reuses: reuses.clone(), cluster: None })?;
+        let blobs = BlobWriter { bucket, id, reusable: HashMap::new(), uploaded: Mutex::default() };
+        let mut upload =
+            BucketUpload { blobs, mode, previous: None, reuses, scratch, attempt: Mutex::default() };
+        if mode == BackupMode::Incremental {
+            upload.adopt_blobs(previous, &interrupted)?;
         }
         Ok(upload)
+    }
+
+    /// Makes the blobs of other backups available for reuse. If such a backup's index or marker still exists,
+    /// every prune that deletes it will see this backup's marker.
+    fn adopt_blobs(
+        &mut self,
+        previous: Option<(BackupId, BackupIndex)>,
+        interrupted: &BTreeSet<BackupId>,
+    ) -> anyhow::Result<()> {
+        let bucket = self.blobs.bucket;
+        let indexes = index::list(bucket)?;
+        let markers = Phase::Upload.list(bucket)?;
+        let stored = blob::list(bucket)?;
+        self.previous = previous.filter(|(id, _)| indexes.contains(id)).map(|(_, index)| index);
+        let intact =
+            self.previous.iter().flat_map(BackupIndex::blobs).filter(|blob| stored.contains_key(blob));
+        self.blobs.reusable = intact.map(|blob| (blob.sha256, *blob)).collect();
+        // The previous index knows the correct size of its blobs, so it alone decides about them.
+        let known: BTreeSet<Digest> =
+            self.previous.iter().flat_map(BackupIndex::blobs).map(|blob| blob.sha256).collect();
+        let leftovers = stored.keys().filter(|blob| {
+            interrupted.contains(&blob.backup)
+                && markers.contains_key(&blob.backup)
+                && !known.contains(&blob.sha256)
+        });
+        *self.blobs.uploaded.get_mut() = leftovers.map(|blob| (blob.sha256, *blob)).collect();
+        Ok(())
     }
 
     pub fn bucket(&self) -> &Bucket {
@@ -104,16 +142,18 @@ impl<'a> BucketUpload<'a> {
         *self.attempt.lock() = UploadAttempt { generation, ..UploadAttempt::default() };
     }
 
-    /// Saves a shard. `download` returns the shard file, or `None` if the log still ends at the given tail.
+    /// Saves a shard. `download` returns the shard file, or `None` if the shard still has the given tag.
     pub fn save_shard(
         &self,
         shard: u32,
-        download: impl FnOnce(Option<Tail>) -> anyhow::Result<Option<File>>,
+        download: impl FnOnce(Option<&str>) -> anyhow::Result<Option<ShardDownload>>,
     ) -> anyhow::Result<ShardEntry> {
         let reusable = self.reusable_shard(shard);
-        if let Some(mut file) = download(reusable.map(|(entry, _)| entry.tail()))? {
+        if let Some(ShardDownload { mut file, etag }) =
+            download(reusable.and_then(|(entry, _)| entry.etag.as_deref()))?
+        {
             file.rewind()?;
-            return self.store_shard(shard, file);
+            return Ok(ShardEntry { etag, ..self.store_shard(shard, file)? });
         }
         let (entry, layout) = reusable.with_context(|| format!("the node sent no data for shard {shard}"))?;
         let mut attempt = self.attempt.lock();
@@ -145,25 +185,35 @@ impl<'a> BucketUpload<'a> {
         Ok(FileEntry { file: BackupDir::component_file(&sha256), bytes: bytes.len() as u64, sha256 })
     }
 
-    /// Completes the backup by writing its index.
+    /// Completes the backup by writing its index. That is the commit point, and nothing undoes it.
     pub fn finish(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
         let attempt = self.attempt.lock();
         let bucket = self.blobs.bucket;
         let id = self.id();
         let index = BackupIndex {
-            format: index::FORMAT,
+            format: manifest.format,
             generation: attempt.generation,
             manifest: manifest.clone(),
             components: attempt.components.clone(),
             shards: attempt.shards.values().cloned().collect(),
         };
-        marker::ensure_present(bucket, id)?;
-        bucket.put(&index::key(id), serde_json::to_vec(&index)?)?;
-        // A prune that deletes the marker after this check will see the index.
-        marker::ensure_present(bucket, id).inspect_err(|_| drop(bucket.delete([index::key(id)])))
+        let marker = UploadMarker { reuses: self.reuses.clone(), cluster: Some(manifest.cluster.clone()) };
+        Phase::Commit.write(bucket, id, &marker)?;
+        // A prune that deletes the upload marker after this check will see the commit marker.
+        let is_discarded = Phase::Upload.fetch(bucket, id)?.is_none();
+        if !is_discarded {
+            bucket.put(&index::key(id), checksum::add(&serde_json::to_vec(&index)?))?;
+        }
+        // If this fails, a later prune deletes the markers.
+        let _ = bucket.delete([Phase::Upload.key(id), Phase::Commit.key(id)]);
+        ensure!(
+            !is_discarded,
+            "a prune discarded this backup because it appeared to be abandoned; run the backup again"
+        );
+        Ok(())
     }
 
-    /// Returns the shard in the previous backup, if it is valid as long as its log position is the same.
+    /// Returns the shard in the previous backup, if it is valid as long as its entity tag is the same.
     fn reusable_shard(&self, shard: u32) -> Option<(&ShardEntry, &ShardLayout)> {
         let previous =
             self.previous.as_ref().filter(|index| index.generation == self.attempt.lock().generation)?;
@@ -176,7 +226,7 @@ impl<'a> BucketUpload<'a> {
     }
 
     /// Stores a shard file, except for its outgoing messages.
-    fn store_shard(&self, shard: u32, file: impl Read) -> anyhow::Result<ShardEntry> {
+    pub fn store_shard(&self, shard: u32, file: impl Read) -> anyhow::Result<ShardEntry> {
         let previous = self.previous.as_ref().and_then(|index| index.shards.get(shard as usize));
         let mut segments = SegmentWriter::new(&self.blobs, previous.map_or(&[], |layout| &layout.segments));
         let (mut messages, mut marks) = (PendingMessages::default(), Vec::new());
@@ -201,7 +251,14 @@ impl<'a> BucketUpload<'a> {
         if !messages.oldest.is_empty() {
             attempt.messages.insert(shard, messages);
         }
-        Ok(ShardEntry { shard, file, rows, stamp: header.tail.stamp.0, position: header.tail.position.0 })
+        Ok(ShardEntry {
+            shard,
+            file,
+            rows,
+            stamp: header.tail.stamp.0,
+            position: header.tail.position.0,
+            etag: None,
+        })
     }
 
     /// Downloads the delivery marks of all channels that have messages.
@@ -234,7 +291,9 @@ fn fetch_previous(bucket: &Bucket, id: BackupId) -> anyhow::Result<Option<Backup
 impl Drop for BucketUpload<'_> {
     fn drop(&mut self) {
         // If this fails, a later prune deletes the marker.
-        let _ = self.blobs.bucket.delete([marker::key(self.id())]);
+        if self.blobs.uploaded.lock().values().all(|blob| blob.backup != self.id()) {
+            let _ = self.blobs.bucket.delete([Phase::Upload.key(self.id())]);
+        }
     }
 }
 
@@ -242,7 +301,7 @@ impl Drop for BucketUpload<'_> {
 mod tests {
     use shardloom_objects::messages::Channel;
     use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader, StateRow};
-    use shardloom_sharding::ids::{Epoch, Position};
+    use shardloom_sharding::ids::{Epoch, Position, Tail};
 
     use super::*;
     use crate::bucket::download::DownloadedBackup;
@@ -292,8 +351,20 @@ mod tests {
     fn discarded_upload_cannot_complete() {
         let bucket = Bucket::in_memory();
         let upload = BucketUpload::start(&bucket, BackupMode::Incremental).unwrap();
-        bucket.delete([marker::key(upload.id())]).unwrap();
+        bucket.delete([Phase::Upload.key(upload.id())]).unwrap();
         assert!(upload.finish(&BackupManifest::new("c".into(), 0, 1)).is_err());
         assert_eq!(index::list(&bucket).unwrap(), []);
+    }
+
+    #[test]
+    fn reuses_the_blobs_of_a_failed_backup() {
+        let bucket = Bucket::in_memory();
+        let rows = [StateRow::new("w", b"\x10ada\0\0plan", "gold".into())];
+        for (mode, blobs) in
+            [(BackupMode::Incremental, 1), (BackupMode::Incremental, 1), (BackupMode::Full, 2)]
+        {
+            store(&BucketUpload::start(&bucket, mode).unwrap(), 0, &rows);
+            assert_eq!(blob::list(&bucket).unwrap().len(), blobs);
+        }
     }
 }

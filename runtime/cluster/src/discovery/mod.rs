@@ -6,6 +6,7 @@
 //! | `messages` | requests and responses |
 //! | `first_entries` | the value to agree on: the first entries of the control log |
 //! | `record` | a node's promises, persisted on disk |
+//! | `sighting` | the record that a cluster exists |
 //! | `unjoined` | an unjoined node's handling of requests |
 //! | `rounds` | an unjoined node's polling of its peers, until a cluster exists |
 //! | `responder` | a member's handling of requests |
@@ -17,6 +18,7 @@ pub(crate) mod messages;
 mod record;
 pub(crate) mod responder;
 pub(crate) mod rounds;
+pub(crate) mod sighting;
 pub(crate) mod unjoined;
 
 use std::fmt;

@@ -16,6 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use super::DiscoveryConfig;
 use super::first_entries::FirstEntries;
 use super::messages::{DiscoveryRequest, DiscoveryRequestBody, DiscoveryResponse};
+use super::sighting::ClusterSighting;
 use crate::ClusterError;
 
 /// Log filters refer to this target, so it does not follow the module path.
@@ -86,7 +87,7 @@ impl DiscoveryRounds {
     }
 
     /// Runs until a cluster is found or created.
-    pub(super) async fn run(mut self) -> Result<DiscoveryOutcome, ClusterError> {
+    pub(super) async fn run(mut self, sighting: &ClusterSighting) -> Result<DiscoveryOutcome, ClusterError> {
         let mut complete = 0;
         loop {
             let resolved_seeds = self.seeds.resolve().await;
@@ -101,6 +102,7 @@ impl DiscoveryRounds {
             if let Some(entries) = chosen_entries {
                 return Ok(DiscoveryOutcome::New(entries.clone()));
             }
+            let mut objection = None;
             for (node, address, answer) in responses {
                 match answer {
                     DiscoveryResponse::Stranger(member, promised) => {
@@ -108,7 +110,14 @@ impl DiscoveryRounds {
                         present.unjoined.insert(node, *member);
                         present.addresses.extend(address.map(|address| (node, address)));
                     }
+                    DiscoveryResponse::NotNow(reason) => {
+                        let subject = address
+                            .map_or("this node".to_owned(), |address| format!("the node at {address}"));
+                        objection = Some(format!("{subject} {reason}"));
+                    }
                     DiscoveryResponse::Member => {
+                        sighting.record()?;
+                        objection = None;
                         if let Some(outcome) = self.request_token(address, &resolved_seeds.addresses).await {
                             return Ok(outcome);
                         }
@@ -118,6 +127,10 @@ impl DiscoveryRounds {
                     }
                     _ => {}
                 }
+            }
+            if let Some(objection) = objection {
+                self.log_if_changed(objection);
+                present = RoundParticipants::default();
             }
             let count = present.unjoined.len();
             let too_many = count >= 2 * self.expect;

@@ -15,6 +15,7 @@ use super::DiscoveryConfig;
 use super::messages::{DiscoveryRequest, DiscoveryRequestBody, DiscoveryResponse};
 use super::record::BootstrapRecord;
 use super::rounds::{DiscoveryOutcome, DiscoveryRounds, PendingRequest};
+use super::sighting::ClusterSighting;
 use crate::ClusterError;
 use crate::nodes::identity::IdentityStore;
 
@@ -38,6 +39,7 @@ pub(crate) async fn discover(
     discovery: &DiscoveryConfig,
     listen: SocketAddr,
     identity: &IdentityStore,
+    sighting: &ClusterSighting,
     member: Member,
 ) -> Result<DiscoveryOutcome, ClusterError> {
     let mut record = BootstrapRecord::read(identity)?;
@@ -54,12 +56,16 @@ pub(crate) async fn discover(
     net.serve(Arc::new(DiscoveryHandler { requests: requests.clone(), proof }))?;
     let rounds =
         DiscoveryRounds::new(discovery, member.node, net.clone(), shared_secret.token().clone(), requests);
-    let mut rounds = Box::pin(rounds.run());
+    let mut rounds = Box::pin(rounds.run(sighting));
     let outcome = loop {
         tokio::select! {
             outcome = &mut rounds => break outcome,
             Some((request, reply)) = inbox.recv() => {
-                let answer = record.handle_request(request, &member, identity)?;
+                let is_announcement = matches!(request, DiscoveryRequestBody::Chosen(_));
+                let answer = match sighting.objection() {
+                    Some(objection) if !is_announcement => DiscoveryResponse::NotNow(objection),
+                    _ => record.handle_request(request, &member, identity)?,
+                };
                 // The requester may have given up.
                 let _ = reply.send(answer);
                 if let Some(chosen) = &record.chosen {

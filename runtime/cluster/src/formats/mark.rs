@@ -6,8 +6,8 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
-use shardloom_store::DataDirError;
 use shardloom_store::data_dir::write_durably;
+use shardloom_store::{DataDirError, sectors};
 
 use super::{FormatLevel, LEVEL_MIN, NewerBuildError, highest};
 
@@ -95,6 +95,7 @@ fn read(path: &Path) -> Result<MarkFile, FormatMarkError> {
             Ok(number.map_or(MarkFile::Damaged, |number| MarkFile::Level(FormatLevel(number))))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(MarkFile::Missing),
+        Err(error) if sectors::is_unreadable(&error) => Ok(MarkFile::Damaged),
         Err(source) => Err(DataDirError::Io { step: "read", path: path.to_path_buf(), source }.into()),
     }
 }

@@ -228,6 +228,7 @@ impl LeaderDriver {
                 zone: zone(&member.zone),
                 status: match member.standing {
                     MembershipState::Draining => MemberStatus::Draining,
+                    _ if state.is_unused_without_zone(member) => MemberStatus::Draining,
                     _ if state.exclusions.quarantine(member.node).is_some() => MemberStatus::Quarantined,
                     _ if state.exclusions.missing_labels(&member.labels).next().is_some() => {
                         MemberStatus::Ineligible

@@ -82,12 +82,18 @@ fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> 
     if !control.weigher_config.is_empty() {
         sections.insert("weigher-config".to_owned(), postcard::to_stdvec(&control.weigher_config)?);
     }
+    if control.level() >= features::FENCES {
+        sections.insert("fences".to_owned(), postcard::to_stdvec(&control.fences)?);
+        sections.insert("last-backup".to_owned(), postcard::to_stdvec(&control.last_backup_unix_ms)?);
+    }
     Ok(sections)
 }
 
 fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
     control.admin_operations = section(sections, "admin-operations")?;
     control.backups = section(sections, "backups")?;
+    control.fences = section(sections, "fences")?;
+    control.last_backup_unix_ms = section(sections, "last-backup")?;
     control.function_locks = section(sections, "function-locks")?;
     control.weigher_config = section(sections, "weigher-config")?;
     Arc::make_mut(&mut control.restores).partial = section(sections, "partial-restores")?;

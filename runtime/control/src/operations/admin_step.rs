@@ -1,7 +1,7 @@
 //! Steps of [admin operations](crate::admin_operations).
 //!
 //! ```text
-//! backup      Begin --> (shards are read) --> Complete
+//! backup      Begin --> (shards are read, and the backup is stored) --> CommitBackup
 //! restore     Begin --> (rows are written) --> RestoreChange::End
 //! to-objects  Begin --> (a backup) --> RestoreConverted --> (rows are written) --> RestoreChange::End
 //! ```
@@ -53,7 +53,8 @@ pub enum AdminStep {
         /// The metadata of the converted workload, keyed by workload name.
         names: BTreeMap<String, SavedWorkloadState>,
     },
-    /// Completes a backup. Success proves that no state was deleted or restored since it began.
+    /// Completes an older client's backup. Success proves that no state was deleted or restored since it
+    /// began.
     Complete {
         /// The ID of the backup operation.
         operation: u64,
@@ -70,6 +71,13 @@ pub enum AdminStep {
         /// The last control log index that the client had seen when it started.
         since: u64,
         deletion: DeleteState,
+    },
+    /// Records that a backup is stored. Its client has checked that the operation was still running after the
+    /// last read, so a later deletion or expiry does not matter.
+    CommitBackup {
+        operation: u64,
+        /// The current time in milliseconds since 1970, or `None` if the backup lacks shards.
+        unix_ms: Option<u64>,
     },
 }
 
@@ -109,6 +117,7 @@ impl Operation for AdminStep {
             AdminStep::RestoreConverted { names, .. } => {
                 names.values().map(level::required_by_saved).fold(features::OPERATIONS, FormatLevel::max)
             }
+            AdminStep::CommitBackup { .. } => features::BACKUP_COMMITS,
             _ => features::OPERATIONS,
         }
     }
@@ -132,6 +141,11 @@ impl Operation for AdminStep {
             }
             AdminStep::Complete { operation } => {
                 state.end_backup(context.index, *operation, EndReason::Completed)?
+            }
+            AdminStep::CommitBackup { operation, unix_ms } => {
+                state.operations_mut().complete_overtaken_backup(*operation);
+                state.end_backup(context.index, *operation, EndReason::Completed)?;
+                state.last_backup_unix_ms = unix_ms.or(state.last_backup_unix_ms);
             }
             AdminStep::DeleteState { since, deletion } => {
                 state.check_unchanged(&[&deletion.name], *since)?;
@@ -158,7 +172,7 @@ impl Operation for AdminStep {
             AdminStep::RestoreConverted { .. } | AdminStep::Abort { .. } | AdminStep::DeleteState { .. } => {
                 true
             }
-            AdminStep::Complete { .. } | AdminStep::Expire { .. } => false,
+            AdminStep::Complete { .. } | AdminStep::CommitBackup { .. } | AdminStep::Expire { .. } => false,
         }
     }
 
@@ -170,7 +184,7 @@ impl Operation for AdminStep {
             }
             AdminStep::DeleteState { deletion, .. } => deletion.audit_summary(),
             AdminStep::Abort { operation } => plain_summary(format!("abort operation {operation}")),
-            AdminStep::Complete { .. } | AdminStep::Expire { .. } => None,
+            AdminStep::Complete { .. } | AdminStep::CommitBackup { .. } | AdminStep::Expire { .. } => None,
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Applies the migrations that an object lacks, and detects those that were edited after it applied them.
 
-use std::num::NonZeroU16;
 use std::time::{Duration, Instant};
 
 use shardloom_protocol::digest::Digest;
@@ -10,7 +9,7 @@ use super::connection::Connection;
 use super::error::{ERROR, INTERRUPT};
 use super::migration_backoff::MigrationBackoff;
 use super::sandbox::MIGRATION;
-use super::{Migration, SqlError, SqlResult, SqlValue, Statement, foreign_keys};
+use super::{Migration, SqlError, SqlResult, SqlValue, Statement, foreign_keys, imports, migration_text};
 
 const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORDER BY number";
 const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \
@@ -23,11 +22,12 @@ const TIMEOUT_BLAME_TIME: Duration = Duration::from_millis(500);
 
 /// Returns a script that records the first `count` migrations as applied. Their records have no hash, so they
 /// match any script. The last statement changes one row per new record.
-pub fn mark_applied_script(count: NonZeroU16) -> String {
+pub fn mark_applied_script(count: u16) -> String {
     format!(
         "{CREATE_HISTORY}; \
          WITH RECURSIVE numbers(n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count}) \
-         INSERT OR IGNORE INTO _shardloom_migrations SELECT n, 'marked as applied', '' FROM numbers"
+         INSERT OR IGNORE INTO _shardloom_migrations SELECT n, 'marked as applied', '' FROM numbers \
+         WHERE n <= {count}"
     )
 }
 
@@ -46,9 +46,8 @@ struct HashedMigration {
 impl MigrationList {
     pub(super) fn new(migrations: Vec<Migration>) -> MigrationList {
         let hash = |Migration { name, script }| {
-            // A checkout on another system must not look like an edit.
-            let script = without_down_sections(script.trim_start_matches('\u{feff}')).replace("\r\n", "\n");
-            HashedMigration { name, hash: Digest::compute(script.trim().as_bytes()).to_string(), script }
+            let script = migration_text::normalize(&script);
+            HashedMigration { name, hash: migration_text::hash(&script), script }
         };
         MigrationList(migrations.into_iter().map(hash).collect())
     }
@@ -68,12 +67,23 @@ impl MigrationList {
             Ok(history) => history,
             Err(error) => return Ok(Err(error)),
         };
+        let is_unrecorded = history.is_none() && !connection.is_empty();
+        let history = history.unwrap_or_default();
         for (number, (migration, row)) in (1..).zip(self.0.iter().zip(&history)) {
             if let Err(error) = migration.check_unchanged(number, row) {
                 return Ok(Err(error));
             }
         }
         if let Some(missing @ [first, ..]) = self.0.get(history.len()..) {
+            if is_unrecorded {
+                let scripts =
+                    missing.iter().filter_map(|migration| migration_text::executable(&migration.script).ok());
+                if let Err(error) =
+                    imports::check(&Vec::from_iter(scripts).join("\n;"), connection, scope).await?
+                {
+                    return Ok(Err(error));
+                }
+            }
             let inputs = digest_inputs(missing, connection, scope)?;
             let started_at = Instant::now();
             if let Err(error) = backoff.check(&inputs, started_at) {
@@ -159,6 +169,9 @@ impl HashedMigration {
     fn check_unchanged(&self, number: usize, row: &[SqlValue]) -> Result<(), SqlError> {
         let applied = match row {
             [_, SqlValue::Text(hash)] if *hash == self.hash || hash.is_empty() => return Ok(()),
+            [_, SqlValue::Text(hash)] if *hash == migration_text::hash_before_transcoding(&self.script) => {
+                return Ok(());
+            }
             [SqlValue::Text(name), _] if *name != self.name => format!("{name:?}"),
             _ => "another text".to_owned(),
         };
@@ -181,7 +194,11 @@ impl HashedMigration {
         if self.script.contains('\0') {
             return Ok(Err(SqlError::new(ERROR, "the script contains a zero byte; save it as UTF-8")));
         }
-        if let Err(error) = connection.run(Statement::new(&self.script), MIGRATION, scope).await? {
+        let script = match migration_text::executable(&self.script) {
+            Ok(script) => script,
+            Err(message) => return Ok(Err(SqlError::new(ERROR, message))),
+        };
+        if let Err(error) = connection.run(Statement::new(&script), MIGRATION, scope).await? {
             return Ok(Err(error));
         }
         if connection.state().is_in_transaction() {
@@ -202,35 +219,16 @@ impl HashedMigration {
     }
 }
 
-/// Blanks the sections that revert a script, as goose, sql-migrate, dbmate and the npm package `sqlite` mark
-/// them. Line numbers stay the same.
-fn without_down_sections(script: &str) -> String {
-    let (has_up_section, mut is_down) = (script.lines().any(|line| starts_section(line, "up")), false);
-    let mut is_kept = |line: &str| {
-        // On its own, `-- down` may be an ordinary comment.
-        let starts_down = starts_section(line, "down") && (has_up_section || line.contains(['+', ':']));
-        is_down = starts_down || is_down && !starts_section(line, "up");
-        !is_down
-    };
-    script.split_inclusive('\n').map(|line| if is_kept(line) { line } else { "\n" }).collect()
-}
-
-fn starts_section(line: &str, direction: &str) -> bool {
-    let Some(comment) = line.trim_start().strip_prefix("--").map(str::to_lowercase) else { return false };
-    match Vec::from_iter(comment.split_whitespace())[..] {
-        ["+goose" | "+migrate", word, ..] => word == direction,
-        [word] if word == direction => true,
-        [word, ..] => word.strip_prefix("migrate:") == Some(direction),
-        [] => false,
-    }
-}
-
-async fn read_history(connection: &mut Connection, scope: &CallScope<'_>) -> SqlResult<Vec<Vec<SqlValue>>> {
+/// Returns `None` if the database has no table for its history.
+async fn read_history(
+    connection: &mut Connection,
+    scope: &CallScope<'_>,
+) -> SqlResult<Option<Vec<Vec<SqlValue>>>> {
     if connection.is_empty() {
-        return Ok(Ok(Vec::new()));
+        return Ok(Ok(None));
     }
     Ok(match connection.run(Statement::new(READ_HISTORY), 0, scope).await? {
-        Err(error) if error.message.starts_with("no such table") => Ok(Vec::new()),
-        result => result.map(|result| result.rows),
+        Err(error) if error.message.starts_with("no such table") => Ok(None),
+        result => result.map(|result| Some(result.rows)),
     })
 }

@@ -37,6 +37,8 @@ pub enum Identity {
     PreAuthorized(Option<String>),
     /// A node of this cluster.
     Node(NodeId),
+    /// A client of a removed node, whose claims about credentials are no longer trusted.
+    ViaRemovedNode,
 }
 
 /// The reason that a component runs.
@@ -188,6 +190,8 @@ pub enum AccessError {
     },
     #[error("only cluster nodes may send this request")]
     NodesOnly,
+    #[error("the node that received this call was removed from the cluster: use another node")]
+    NodeRemoved,
     /// The method or path is reserved by `--host-only`.
     #[error(
         "clients cannot call this method or path: it is internal (--host-only), so only timers and messages \
@@ -212,6 +216,7 @@ impl AccessError {
             | AccessError::OptionsOutOfScope { .. } => Code::Forbidden,
             AccessError::NodesOnly | AccessError::HostOnly => Code::Forbidden,
             AccessError::AmbiguousPath => Code::BadRequest,
+            AccessError::NodeRemoved => Code::NoLeader,
         }
     }
 }
@@ -256,6 +261,7 @@ pub fn check_access<T: Protected>(
         limits: Arc::clone(&token.limits),
     };
     let principal = match (action.policy(), identity) {
+        (_, Identity::ViaRemovedNode) => return Err(AccessError::NodeRemoved),
         (AccessPolicy::Host, _) => return Err(AccessError::HostOnly),
         (AccessPolicy::Ambiguous, _) => return Err(AccessError::AmbiguousPath),
         (AccessPolicy::Nodes, Identity::Node(node)) => Principal::Node(*node),

@@ -23,6 +23,7 @@ pub mod idempotency;
 pub mod in_flight;
 pub mod load_reports;
 pub mod lookup;
+pub mod message_ids;
 pub mod object_key;
 pub mod other_objects;
 pub mod outcome;

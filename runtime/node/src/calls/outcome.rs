@@ -73,6 +73,20 @@ pub fn failure_code(failure: &GuestFailure) -> Code {
     }
 }
 
+/// Returns the outcome name for a guest's failure. A denied caller is no fault of the handler.
+pub fn failure_outcome(failure: &GuestFailure) -> &'static str {
+    if failure.is_denial() { Code::Forbidden.name() } else { failure_code(failure).name() }
+}
+
+pub fn to_guest_failure(failure: Failure) -> GuestFailure {
+    match failure {
+        Failure::Invalid(text) => GuestFailure::Invalid(text),
+        Failure::NotFound(text) => GuestFailure::NotFound(text),
+        Failure::Conflict(text) => GuestFailure::Conflict(text),
+        Failure::Failed(text) => GuestFailure::Failed(text),
+    }
+}
+
 /// Converts a guest's failure to an error for the caller.
 pub fn failure_problem(failure: GuestFailure) -> Problem {
     let code = failure_code(&failure);
@@ -124,12 +138,7 @@ pub fn classify(result: Result<Reply, CallError>) -> Result<Result<GuestReply, G
             trailers::append_trailers(&mut headers, trailers);
             Ok(Ok(GuestReply { status, headers, body: Bytes::from(body) }))
         }
-        Err(CallError::Failure(failure)) => Ok(Err(match failure {
-            Failure::Invalid(text) => GuestFailure::Invalid(text),
-            Failure::NotFound(text) => GuestFailure::NotFound(text),
-            Failure::Conflict(text) => GuestFailure::Conflict(text),
-            Failure::Failed(text) => GuestFailure::Failed(text),
-        })),
+        Err(CallError::Failure(failure)) => Ok(Err(to_guest_failure(failure))),
         Err(error) => Err(match &error {
             CallError::Limit(LimitHit::TotalMemory(_)) => {
                 Problem::new(Code::Overloaded, error.to_string()).executed(Executed::RolledBack)

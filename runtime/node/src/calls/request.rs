@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 use shardloom_api::location::CallCause;
 use shardloom_control::{FormatLevel, features};
 use shardloom_host::BodyStreams;
-use shardloom_objects::timers::{MESSAGES, is_internal};
+use shardloom_objects::timers::{MESSAGES, RESTORING, is_internal};
 use shardloom_protocol::call::{Call, GuestReply, GuestRequest};
 use shardloom_protocol::credentials::{ClientCall, Credentials};
 use shardloom_protocol::live::{ClosedSockets, LiveRequest, QuerySource, SocketContext};
@@ -71,6 +71,7 @@ impl CallRequest {
         let is_checked = || self.request.headers.iter().any(|(name, _)| name == CHECKED_INTERRUPT_HEADER);
         match self.kind {
             CallKind::Call => spec.interrupting.contains(&self.request.method) && is_checked(),
+            CallKind::Admin => spec.interrupting.contains(&self.request.method),
             _ => self.kind.is_edit() && spec.state_scope == StateScope::Object,
         }
     }
@@ -98,6 +99,8 @@ pub enum CallKind {
     /// Passes the request to the guest.
     #[default]
     Call,
+    /// Passes an admin's request to the guest, whatever callers the workload accepts.
+    Admin,
     /// Changes rows of the object, at an operator's request.
     EditRows(Arc<RowChanges>),
     /// Replaces all rows of the object, at an operator's request.
@@ -140,6 +143,7 @@ impl CallKind {
             | CallKind::EditRows(_)
             | CallKind::Replace(_)
             | CallKind::Restore(_)
+            | CallKind::Admin
             | CallKind::Erase => Trigger::Manual,
             CallKind::Deliver(_) => Trigger::Delivered,
         }
@@ -149,7 +153,9 @@ impl CallKind {
     /// internal timers and for an operator's reads.
     pub fn cause(&self) -> Option<CallCause> {
         match self {
-            CallKind::Call | CallKind::Query(_) | CallKind::Socket(_) => Some(CallCause::Client),
+            CallKind::Admin | CallKind::Call | CallKind::Query(_) | CallKind::Socket(_) => {
+                Some(CallCause::Client)
+            }
             CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase => Some(CallCause::Change),
             CallKind::Restore(_) => self.is_edit().then_some(CallCause::Change),
             CallKind::Timer(command) if command.name == MESSAGES => Some(CallCause::Message),
@@ -172,6 +178,27 @@ impl CallKind {
             CallKind::Restore(request) => matches!(request.action, RestoreAction::Commit { .. }),
             CallKind::Sql(command) => command.is_write,
             _ => matches!(self, CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Erase),
+        }
+    }
+
+    /// Returns whether a write fence stops the call's writes. An operator's changes pass, and so do the
+    /// timers that complete them. A query writes only the bookkeeping of its feed.
+    pub fn obeys_fence(&self) -> bool {
+        match self {
+            CallKind::Admin
+            | CallKind::Call
+            | CallKind::Send
+            | CallKind::Deliver(_)
+            | CallKind::Socket(_)
+            | CallKind::SocketsClosed(_) => true,
+            CallKind::Timer(command) => command.act == TimerAction::Fire && command.name != RESTORING,
+            CallKind::Query(_)
+            | CallKind::Sql(_)
+            | CallKind::Message(_)
+            | CallKind::EditRows(_)
+            | CallKind::Replace(_)
+            | CallKind::Restore(_)
+            | CallKind::Erase => false,
         }
     }
 
@@ -204,7 +231,7 @@ impl CallKind {
     pub fn to_peer_request(&self, call: Call, identity: &Identity, format_level: FormatLevel) -> PeerRequest {
         let client_call = |call| match identity {
             Identity::Client(credentials) => ClientCall { call, shown: credentials.clone() },
-            Identity::PreAuthorized(_) | Identity::Node(_) => {
+            Identity::PreAuthorized(_) | Identity::Node(_) | Identity::ViaRemovedNode => {
                 ClientCall { call, shown: Credentials::Nothing }
             }
         };
@@ -230,6 +257,7 @@ impl CallKind {
                 request: RestoreRequest::clone(request),
             })),
             CallKind::Erase => PeerRequest::Erase(call),
+            CallKind::Admin => PeerRequest::AdminCall(call),
             CallKind::Sql(command) => {
                 PeerRequest::Sql(Box::new(SqlCall { call, command: SqlCommand::clone(command) }))
             }

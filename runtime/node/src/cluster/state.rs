@@ -212,6 +212,8 @@ pub enum ShardWriteError {
     /// The object is in the middle of the switch of a staged restore.
     #[error("the object is being restored, imported or migrated: retry shortly")]
     Restoring,
+    #[error("an operator has made the workload read-only with `shardloom fence`: retry later")]
+    Fenced,
     /// One of the messages has no destination.
     #[error("{0}")]
     NoReceiver(String),

@@ -33,7 +33,7 @@ pub struct AdminRequest<Q = (), B = ()> {
 /// Placeholder shown to the reader role instead of a config value, which may be a secret.
 const HIDDEN: &str = "(hidden from readers)";
 
-/// Hides config values from roles below deployer.
+/// Hides config values, and errors that may quote them, from roles below deployer.
 pub fn redact_values<'a>(role: TokenRole, values: impl Iterator<Item = &'a mut String>) {
     if role < TokenRole::Deployer {
         values.for_each(|value| HIDDEN.clone_into(value));
@@ -45,6 +45,27 @@ impl<Q, B> AdminRequest<Q, B> {
     /// them.
     pub fn may_see_keys(&self) -> bool {
         shardloom_api::objects::LIST.role.is_none_or(|required| self.role >= required)
+    }
+
+    /// Hides the keys in a message, unless the caller may see them. Messages always put a key in double
+    /// quotes.
+    pub fn redact_keys(&self, message: &str) -> String {
+        if self.may_see_keys() {
+            return message.to_owned();
+        }
+        let mut redacted = String::new();
+        let mut characters = message.chars();
+        let mut is_quoted = false;
+        while let Some(character) = characters.next() {
+            match (character, is_quoted) {
+                ('"', false) => redacted.push_str("(hidden)"),
+                ('\\', true) => _ = characters.next(),
+                (_, true) => {}
+                (_, false) => redacted.push(character),
+            }
+            is_quoted ^= character == '"';
+        }
+        redacted
     }
 }
 

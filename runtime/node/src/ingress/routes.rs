@@ -8,9 +8,9 @@ use axum::routing::get;
 use shardloom_api as api;
 
 use super::admin_api::{
-    access, audit, backup, certificates, components, events, health, load, logs, nodes, object_location,
-    operations, plans, repair, restore, secrets, settings, sql, status, timers, traffic, weigher, why,
-    workflows, workloads,
+    access, audit, backup, certificates, components, events, fences, health, load, logs, nodes,
+    object_location, operations, plans, repair, restore, secrets, settings, sql, status, timers, traffic,
+    weigher, why, workflows, workloads,
 };
 use super::auth::PublicPaths;
 use super::calls::live::queries;
@@ -112,6 +112,7 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .serve(&api::sql::EXPORT, sql::export)
         .json(&api::workflows::LIST, workflows::list)
         .json(&api::workflows::SHOW, workflows::show)
+        .json(&api::workflows::CHANGE, workflows::change)
         .json(&api::secrets::LIST, secrets::list)
         .json(&api::secrets::CHANGE, secrets::change)
         .json(&api::timers::LIST, timers::list)
@@ -122,6 +123,8 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .json(&api::messages::CHANGE_MANY, messages::change_many)
         .json(&api::timers::PAUSE, timers::pause)
         .json(&api::timers::RESUME, timers::resume)
+        .json(&api::fences::FENCE, fences::fence)
+        .json(&api::fences::UNFENCE, fences::unfence)
         .json(&api::workloads::PROMOTE, workloads::promote)
         .json(&api::workloads::ROLL_BACK, workloads::roll_back)
         .json(&api::weigher::SHOW, weigher::show)
@@ -147,6 +150,8 @@ fn add_cluster_routes(table: RouteTable) -> RouteTable {
         .json(&api::nodes::RELEASE, nodes::release)
         .json(&api::settings::SHOW, settings::show)
         .json(&api::settings::SET, settings::set)
+        .json(&api::fences::FENCE_CLUSTER, fences::fence_cluster)
+        .json(&api::fences::UNFENCE_CLUSTER, fences::unfence_cluster)
         .json(&api::plan::PLAN, plans::plan)
         .json(&api::plan::REBALANCE, plans::rebalance)
         .json(&api::repair::DAMAGED, repair::show)
@@ -170,6 +175,7 @@ fn add_backup_routes(table: RouteTable) -> RouteTable {
         .json(&api::operations::LIST, operations::list)
         .json(&api::operations::START, operations::start)
         .json(&api::operations::COMPLETE, operations::complete)
+        .json(&api::operations::COMMIT, operations::commit)
         .json(&api::operations::ABORT, operations::abort)
 }
 

@@ -9,22 +9,25 @@ use shardloom_host as host;
 use shardloom_protocol::call::{CALLER, Call};
 use shardloom_protocol::credentials::{ClientCall, Credentials};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::live::LiveRequest;
 use shardloom_protocol::peer::rpc::WeighError;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferError};
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::Tunnel;
 use tokio::time::Instant;
 
-use crate::access::Identity;
+use crate::access::{AccessError, Identity};
+use crate::calls::outcome::to_wire;
 use crate::calls::request::CallKind;
 use crate::calls::router::{relays, streams};
+use crate::ingress::peer_api;
 use crate::objects::{inspect, live, messages, timers};
 use crate::operate::backup::{self, database_export, restore, restore_by_shard};
 use crate::operate::components::missing;
 use crate::operate::deploy::{comparison, sample_keys};
 use crate::operate::state::{deletion, row_removal, usage};
 use crate::operate::status::{serving, state_limit};
-use crate::operate::weigh;
+use crate::operate::{fence, weigh};
 use crate::server::NodeServer;
 
 /// Maximum time that a peer may ask this node to wait for the control log.
@@ -33,7 +36,10 @@ const AWAIT_APPLIED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns whether a request is allowed from a removed node. Anyone may make calls, and a call that a node
 /// forwards in its last seconds should still be answered.
 fn is_call(request: &PeerRequest) -> bool {
-    matches!(request, PeerRequest::Call(_) | PeerRequest::ClientCall(_) | PeerRequest::Clock)
+    matches!(
+        request,
+        PeerRequest::Call(_) | PeerRequest::ClientCall(_) | PeerRequest::ClientSend(_) | PeerRequest::Clock
+    )
 }
 
 impl NodeServer {
@@ -46,6 +52,12 @@ impl NodeServer {
         let request = PeerRequest::decode(&bytes);
         let has_limit = request.as_ref().is_ok_and(|request| request.limit().is_some());
         let reply = match request {
+            // The node serves its clients until it learns of its removal. A query has no effect.
+            Ok(PeerRequest::Live(request))
+                if matches!(*request, LiveRequest::Question(..)) && self.cluster.is_removed(from) =>
+            {
+                PeerReply::Call(to_wire(Err(AccessError::NodeRemoved.into())))
+            }
             Ok(request) if !is_call(&request) && self.cluster.is_removed(from) => {
                 PeerReply::Rejected(format!("node {from} was removed from the cluster"))
             }
@@ -62,14 +74,19 @@ impl NodeServer {
         })
     }
 
-    /// Serves a byte stream that a peer has opened for a call with streamed bodies.
-    pub async fn handle_tunnel(&self, peer: NodeId, tunnel: Tunnel) {
+    /// Serves a byte stream that a peer has opened, for the admin API or for a call with streamed bodies.
+    pub async fn handle_tunnel(self: Arc<Self>, peer: NodeId, mut tunnel: Tunnel) {
         let idle_max = Duration::from_millis(self.timings.body_idle_ms);
-        let client = |request| self.client_call(peer, request);
-        streams::handle_stream(&self.router, client, tunnel, idle_max).await;
+        let Some(request) = streams::read_request(&mut tunnel, idle_max).await else { return };
+        if request == PeerRequest::AdminApi {
+            Box::pin(peer_api::serve(self, tunnel, idle_max)).await;
+        } else if let Some((call, identity)) = self.client_call(peer, request) {
+            streams::handle_stream(&self.router, call, identity, tunnel, idle_max).await;
+        }
     }
 
-    /// Extracts a forwarded call and its client's identity. An identity claimed by a removed node is ignored.
+    /// Extracts a forwarded call and its client's identity. An identity claimed by a removed node is
+    /// rejected.
     fn client_call(&self, peer: NodeId, request: PeerRequest) -> Option<(Call, Identity)> {
         let (call, identity) = match request {
             PeerRequest::Call(call) | PeerRequest::Send(call) => {
@@ -85,7 +102,7 @@ impl NodeServer {
         };
         let anonymous = Identity::Client(Credentials::Nothing);
         let is_trusted = identity == anonymous || !self.cluster.is_removed(peer);
-        Some((call, if is_trusted { identity } else { anonymous }))
+        Some((call, if is_trusted { identity } else { Identity::ViaRemovedNode }))
     }
 
     async fn handle_client_call(&self, peer: NodeId, kind: CallKind, request: PeerRequest) -> PeerReply {
@@ -118,6 +135,12 @@ impl NodeServer {
                 let wait = Duration::from_millis(wait_ms.into()).min(AWAIT_APPLIED_TIMEOUT);
                 let view = self.cluster.view_when(|view| view.applied >= index, Instant::now() + wait).await;
                 PeerReply::Applied(view.applied)
+            }
+            PeerRequest::SettleWrites(index) => {
+                PeerReply::Serving(Box::pin(fence::settle_local(self, index)).await)
+            }
+            PeerRequest::ContentTag { shard, tail } => {
+                PeerReply::ContentTag(self.content_tags.get(shard, tail))
             }
             PeerRequest::Serving => PeerReply::Serving(serving::local_shards(self)),
             PeerRequest::Loads => PeerReply::Loads(self.load_reporter(&self.cluster.view()).loads()),
@@ -183,6 +206,8 @@ impl NodeServer {
             }
             PeerRequest::Live(request) => Box::pin(live::peers::serve(self, peer, *request)).await,
             PeerRequest::FullestShards => PeerReply::FullestShards(state_limit::local_fullest(self)),
+            PeerRequest::AdminApi => PeerReply::Rejected("this request needs a tunnel".into()),
+            PeerRequest::AdminCall(call) => self.handle_internal_call(peer, call, CallKind::Admin).await,
             PeerRequest::Relay(_) => PeerReply::Rejected("unexpected relay request".into()),
             PeerRequest::Timer(timer) => {
                 let kind = CallKind::Timer(Arc::new(timer.turn));

@@ -42,9 +42,24 @@ async fn exchange(
     kind: CallKind,
     timeout: Duration,
 ) -> Result<GuestReply, Problem> {
+    let request = GuestRequest {
+        key: key.to_owned(),
+        method: String::new(),
+        headers: Vec::new(),
+        body: Bytes::new(),
+        http: None,
+    };
+    send(server, workload, request, kind, timeout).await
+}
+
+pub(super) async fn send(
+    server: &NodeServer,
+    workload: &str,
+    request: GuestRequest,
+    kind: CallKind,
+    timeout: Duration,
+) -> Result<GuestReply, Problem> {
     let open_call = server.router.register_call();
-    let (key, method, body) = (key.to_owned(), String::new(), Bytes::new());
-    let request = GuestRequest { key, method, headers: Vec::new(), body, http: None };
     let this_node = server.cluster.view().this_node;
     let deadline = Instant::now() + timeout;
     let call = CallRequest::internal(open_call.id(), request, kind, this_node, deadline);

@@ -125,7 +125,7 @@ pub fn merge<T: PagedRow>(view: &View, pages: Vec<(NodeId, NodePage<T>)>, limit:
 
 /// Returns the conditions that apply to a workload's rows on `node`.
 pub fn conditions(server: &NodeServer, view: &View, workload: &str, node: NodeId) -> ShardConditions {
-    let (is_paused, is_full) = (view.paused.contains(workload), view.full.contains(&node));
+    let (is_paused, is_full) = (view.is_paused_or_fenced(workload), view.full.contains(&node));
     ShardConditions { is_paused, is_full, now: server.router.time.now() }
 }
 

@@ -1,6 +1,8 @@
 //! Reads workflow runs from their objects' rows, which `docs/design/workflows.md` describes. No guest code
 //! runs, so a run can be inspected even if its workload is broken.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use serde::Deserialize;
@@ -8,13 +10,17 @@ use serde_json::Value;
 use shardloom_api::objects::ObjectListQuery;
 use shardloom_api::timers::TimerListQuery;
 use shardloom_api::workflows::{
-    WorkflowDetails, WorkflowListQuery, WorkflowQuery, WorkflowRun, WorkflowRuns, WorkflowSignal,
-    WorkflowStatus, WorkflowStep,
+    WorkflowChange, WorkflowChanged, WorkflowDetails, WorkflowListQuery, WorkflowQuery, WorkflowRun,
+    WorkflowRuns, WorkflowSignal, WorkflowStatus, WorkflowStep,
 };
+use shardloom_control::features;
 use shardloom_objects::key_layout::KeySpace;
+use shardloom_protocol::call::GuestRequest;
 
 use super::paging::{PAGE_ROWS_MAX, page_size};
-use super::{inspect, timers};
+use super::{inspect, internal_call, timers};
+use crate::access::AuthorizedAction;
+use crate::calls::request::CallKind;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -111,10 +117,7 @@ pub async fn show(
     query: &WorkflowQuery,
 ) -> Result<WorkflowDetails, Problem> {
     let reader = RunReader { server, workload, key: &query.key };
-    let not_found = || {
-        Problem::new(Code::NotFound, format!("{workload} has no workflow run with the key {:?}", query.key))
-    };
-    let run_row = reader.get(RUN_ROW).await?.ok_or_else(not_found)?;
+    let run_row = reader.get(RUN_ROW).await?.ok_or_else(|| no_run(workload, &query.key))?;
     let mut details = WorkflowDetails { run: to_run(&query.key, &run_row), ..Default::default() };
     details.steps = reader.scan(STEP_PREFIX, STEPS_MAX).await?.iter().map(|(_, row)| to_step(row)).collect();
     for (suffix, value) in reader.scan(SIGNAL_PREFIX, SIGNALS_MAX).await? {
@@ -144,6 +147,38 @@ pub async fn show(
         }
     }
     Ok(details)
+}
+
+/// Signals or cancels a run for an admin, and records that in the audit log.
+pub async fn change(
+    server: &NodeServer,
+    authorization: &AuthorizedAction,
+    workload: &str,
+    change: WorkflowChange,
+) -> Result<WorkflowChanged, Problem> {
+    /// A signal waits for the running step.
+    const TIMEOUT: Duration = Duration::from_secs(120);
+    let WorkflowChange { key, method, arguments } = change;
+    if method != "signal" && method != "cancel" {
+        return Err(Problem::new(Code::BadRequest, "`method` must be signal or cancel"));
+    }
+    if server.cluster.view().format_level < features::ADMIN_CALLS {
+        return Err(Problem::new(Code::Refused, "this requires format level 11: upgrade all nodes"));
+    }
+    // Another class may have methods with these names.
+    let reader = RunReader { server, workload, key: &key };
+    reader.get(RUN_ROW).await?.ok_or_else(|| no_run(workload, &key))?;
+    let action = format!("{method} the workflow run {key:?} in {workload}");
+    let body = serde_json::Value::from(arguments).to_string().into();
+    let request = GuestRequest { key, method, headers: Vec::new(), body, http: None };
+    let result = internal_call::send(server, workload, request, CallKind::Admin, TIMEOUT).await;
+    let rejection = result.as_ref().err().map(|problem| problem.detail.clone());
+    server.cluster.record_audit(authorization, action, None, rejection).await;
+    Ok(WorkflowChanged { changed: result?.body == "true" })
+}
+
+fn no_run(workload: &str, key: &str) -> Problem {
+    Problem::new(Code::NotFound, format!("{workload} has no workflow run with the key {key:?}"))
 }
 
 impl RunReader<'_> {

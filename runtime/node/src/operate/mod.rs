@@ -12,6 +12,7 @@ pub mod backup;
 pub mod components;
 pub mod deploy;
 pub(crate) mod expired_tokens;
+pub mod fence;
 pub mod load;
 pub mod operations;
 pub mod plans;

@@ -19,10 +19,14 @@ impl CertificateExpiry {
         self.0.store(unix_ms.unwrap_or_default(), Ordering::Relaxed);
     }
 
+    pub fn unix_ms(&self) -> u64 {
+        self.0.load(Ordering::Relaxed)
+    }
+
     /// Returns a warning if the certificate has expired or will expire soon.
     pub fn warning(&self, view: &View) -> Option<String> {
         let name = view.members.get(&view.this_node).map_or("", |member| &member.name);
-        let message = expiry_message(self.0.load(Ordering::Relaxed), now_unix_ms())?;
+        let message = expiry_message(self.unix_ms(), now_unix_ms())?;
         Some(format!("the HTTPS certificate of node {} ({name}) {message}", view.this_node))
     }
 }

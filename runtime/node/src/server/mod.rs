@@ -5,6 +5,7 @@ pub mod audited_reads;
 pub(crate) mod backup_reads;
 pub mod certificate_expiry;
 pub(crate) mod component_readiness;
+mod content_tags;
 pub(crate) mod database_exports;
 pub mod event_times;
 pub mod readiness_probes;
@@ -31,6 +32,7 @@ use self::audited_reads::AuditedReads;
 use self::backup_reads::BackupReads;
 use self::certificate_expiry::CertificateExpiry;
 use self::component_readiness::ComponentReadiness;
+use self::content_tags::ContentTags;
 use self::database_exports::DatabaseExports;
 use self::event_times::EventTimes;
 use self::readiness_probes::ReadinessProbes;
@@ -90,6 +92,7 @@ pub struct NodeServer {
     pub(crate) event_streams: Arc<Semaphore>,
     pub(crate) workload_locks: WorkloadLocks,
     pub(crate) backup_reads: BackupReads,
+    pub(crate) content_tags: ContentTags,
     pub(crate) database_exports: DatabaseExports,
     pub(crate) event_times: EventTimes,
     pub(crate) audited_reads: AuditedReads,
@@ -136,6 +139,7 @@ impl NodeServer {
             event_streams: Arc::new(Semaphore::new(EVENT_STREAMS_MAX)),
             workload_locks: WorkloadLocks::default(),
             backup_reads: BackupReads::default(),
+            content_tags: ContentTags::default(),
             database_exports: DatabaseExports::default(),
             event_times: EventTimes::default(),
             audited_reads: AuditedReads::default(),

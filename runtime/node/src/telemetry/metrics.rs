@@ -67,6 +67,11 @@ pub struct Metrics {
     pub disk_free_bytes: Gauge,
     /// 1 while the disk is considered full.
     pub disk_full: Gauge,
+    /// When the last backup of all shards was stored, or 0.
+    pub last_backup: Gauge,
+    /// When this node's HTTPS certificate expires, or 0.
+    pub certificate_expiry: Gauge,
+    pub fenced_workloads: Gauge,
     /// Time from losing a leader to having one again.
     pub elections: Histogram,
     /// Shards that no live node serves, as seen by this node.
@@ -198,6 +203,9 @@ impl Metrics {
             subscribers: Gauge::default(),
             disk_free_bytes: Gauge::default(),
             disk_full: Gauge::default(),
+            last_backup: Gauge::default(),
+            certificate_expiry: Gauge::default(),
+            fenced_workloads: Gauge::default(),
             elections: Histogram::new(CHANGE_BUCKETS_S),
             shards_unowned: Gauge::default(),
             handovers: Histogram::new(CHANGE_BUCKETS_S),
@@ -246,6 +254,21 @@ impl Metrics {
             "disk_full",
             "1 if the disk is considered full, otherwise 0",
             metrics.disk_full.clone(),
+        );
+        registry.register(
+            "last_backup_timestamp_seconds",
+            "When the last backup of all shards was stored, or 0",
+            metrics.last_backup.clone(),
+        );
+        registry.register(
+            "https_certificate_expiry_timestamp_seconds",
+            "When this node's HTTPS certificate expires, or 0",
+            metrics.certificate_expiry.clone(),
+        );
+        registry.register(
+            "fenced_workloads",
+            "Deployed workloads whose writes are fenced",
+            metrics.fenced_workloads.clone(),
         );
         let unowned_help = "Shards that no live node is serving, as seen by this node";
         registry.register("shards_unowned", unowned_help, metrics.shards_unowned.clone());

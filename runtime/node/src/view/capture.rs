@@ -7,7 +7,7 @@ use std::time::Duration;
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_cluster::ClusterHandle;
 use shardloom_cluster::leadership::status::ClusterStatus;
-use shardloom_control::{ControlState, MembershipState, RequiredLabel, Settings, level};
+use shardloom_control::{ControlState, Fences, MembershipState, RequiredLabel, Settings, level};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::timing::Time;
 use shardloom_sharding::route::HandoverStatus;
@@ -57,6 +57,8 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, previous: Option<&View>) -> View
             .into_iter()
             .chain(orphaned_states::warning(&orphaned_shards))
             .chain(warnings::full_disks(cluster, &full_nodes))
+            .chain(warnings::fences(&state.fences))
+            .chain(warnings::zones_missing(state))
             .chain(warnings::quarantines(&members))
             .chain(warnings::labels_missing(state, &members))
             .collect(),
@@ -70,6 +72,8 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, previous: Option<&View>) -> View
         movable: BTreeSet::new(),
         function_locks: BTreeMap::new(),
         paused: BTreeSet::new(),
+        fences: Fences::default(),
+        last_backup_unix_ms: None,
         messages_retained_until: 0,
         secrets: Arc::default(),
         hosts: Default::default(),

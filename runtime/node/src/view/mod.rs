@@ -12,12 +12,12 @@ use std::time::Duration;
 
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_cluster::leadership::inputs::MovesSummary;
-use shardloom_control::FunctionLock;
 use shardloom_control::admin_operations::AdminOperations;
 use shardloom_control::{
     self as control, AccessTokens, ControlState, Erasures, FormatLevel, Labels, Restores, Secrets, Settings,
     WeigherConfig, WeigherState, WorkloadSecrets, WorkloadVersion,
 };
+use shardloom_control::{Fences, FunctionLock};
 use shardloom_objects::messages::RestoreHistory;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
@@ -81,6 +81,9 @@ pub struct View {
     pub function_locks: BTreeMap<String, FunctionLock>,
     /// Workloads whose timers and incoming messages are paused.
     pub paused: BTreeSet<String>,
+    pub fences: Fences,
+    /// When the last backup of all shards was stored, in Unix milliseconds.
+    pub last_backup_unix_ms: Option<u64>,
     /// Senders retain messages until this time, in Unix milliseconds, even after delivery is confirmed.
     pub messages_retained_until: u64,
     /// Encrypted secrets, which only guests can read.
@@ -369,6 +372,8 @@ impl View {
         let held_lock = |name: &String| Some((name.clone(), state.function_lock(name)?));
         self.function_locks = state.movable.keys().filter_map(held_lock).collect();
         self.paused = state.paused.clone();
+        self.fences = state.fences.clone();
+        self.last_backup_unix_ms = state.last_backup_unix_ms;
         self.messages_retained_until = state.messages_retained_until();
         self.secrets = Arc::new(secrets.clone());
         self.erasures = Arc::new(state.erasures.clone());
@@ -396,6 +401,11 @@ impl View {
     /// Returns the scope of the state that an undeployed workload left behind.
     pub fn undeployed_scope(&self, name: &str) -> StateScope {
         if self.undeployed_object_scoped.contains(name) { StateScope::Object } else { StateScope::Shard }
+    }
+
+    /// Returns whether a workload's timers and incoming messages must wait.
+    pub fn is_paused_or_fenced(&self, workload: &str) -> bool {
+        self.paused.contains(workload) || self.fences.covers(workload)
     }
 
     /// Returns the member with this hostname. A member's hostname serves its health checks, API and

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shardloom_api::nodes::NodeState;
 use shardloom_cluster::ClusterHandle;
-use shardloom_control::ControlState;
+use shardloom_control::{ControlState, Fences};
 use shardloom_sharding::ids::NodeId;
 
 use super::remedies::sanitize;
@@ -37,8 +37,8 @@ pub(crate) fn full_disks(cluster: &ClusterHandle, full_nodes: &BTreeSet<NodeId>)
             false => "Enlarge its file system. Do not delete files from the data directory".to_owned(),
         };
         format!(
-            "the disk of node {node} is full: {impact}. {advice}. The node recovers automatically once space \
-             is available"
+            "the disk of node {node} is full: {impact}. {advice}. The node recovers automatically once it has \
+             free space and free inodes"
         )
     };
     full_nodes.iter().map(warning).collect()
@@ -92,4 +92,29 @@ pub(crate) fn labels_missing(state: &ControlState, members: &BTreeMap<NodeId, Me
             excluded_nodes.join(", ")
         )),
     }
+}
+
+/// Returns a warning for each write fence, so that none is forgotten.
+pub(crate) fn fences(fences: &Fences) -> impl Iterator<Item = String> {
+    let cluster = fences.cluster.map(|_| ("the cluster", "--cluster"));
+    let workloads = fences.workloads.keys().map(|name| (name.as_str(), name.as_str()));
+    cluster.into_iter().chain(workloads).map(|(subject, argument)| {
+        format!(
+            "{subject} is fenced: writes fail, and timers and messages wait. To allow writes, run \
+             `shardloom unfence {argument}`"
+        )
+    })
+}
+
+/// Warns about the nodes without a zone, if others have one.
+pub(crate) fn zones_missing(state: &ControlState) -> impl Iterator<Item = String> {
+    let uses_zones = state.members.values().any(|member| !member.zone.is_empty());
+    state.members.values().filter(move |member| uses_zones && member.zone.is_empty()).map(|member| {
+        let effect = if state.is_unused_without_zone(member) {
+            "it gets no replicas"
+        } else {
+            "two replicas of a shard may share a zone"
+        };
+        format!("node {} has no zone although others do, so {effect}: restart it with --zone", member.node)
+    })
 }

@@ -243,9 +243,11 @@ async fn removed_node_cannot_vouch_for_callers() {
         request: Arc::new(request.clone()),
         limit: None,
     };
-    let anonymous =
+    let anonymous: fn(Call) -> PeerRequest =
         |call| PeerRequest::ClientCall(Box::new(ClientCall { call, shown: Credentials::Nothing }));
-    for wrap in [anonymous, PeerRequest::Call] {
+    let vouched: fn(Call) -> PeerRequest = PeerRequest::Call;
+    // A client with valid credentials must be able to retry on another node.
+    for (wrap, expected) in [(vouched, "no-leader"), (anonymous, "unauthenticated")] {
         let deadline = Instant::now() + Duration::from_secs(60);
         let code = loop {
             let reply = cluster.server(0).handle_peer(removed_node, wrap(call()).encode().unwrap()).await;
@@ -258,7 +260,7 @@ async fn removed_node_cannot_vouch_for_callers() {
                 other => panic!("unexpected reply: {other:?}"),
             }
         };
-        assert_eq!(code, "unauthenticated");
+        assert_eq!(code, expected);
     }
 }
 

@@ -400,3 +400,19 @@ async fn body_buffer_limit_is_reported() {
     let detail = stalled_reply.problem(504, "deadline-exceeded", "rolled-back")["detail"].to_string();
     assert!(detail.contains("2 MiB") && detail.contains("--timeout"), "{detail}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn opening_a_feed_counts_once_towards_the_key_limit() {
+    let cluster = TestCluster::start(1).await;
+    let settings = json!({
+        "http": { "key_from": "header:mcp-session-id,from-response" },
+        "state_scope": "object",
+        "key_limits": ["*=2/min"],
+    });
+    deploy(&cluster.client(0), "web-session", settings).await;
+    let session = session_id(&cluster.client(0).send("POST", "/w/web-session/", &[], b"").await);
+    let header = format!("mcp-session-id: {session}\r\n");
+    Subscriber::open(&cluster, 0, "/w/web-session/live", &header).await.expect(&["state live"]).await;
+    let rejected = Subscriber::open(&cluster, 0, "/w/web-session/live", &header).await;
+    assert!(rejected.head.contains(" 429 "), "{}", rejected.head);
+}

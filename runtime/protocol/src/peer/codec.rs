@@ -12,7 +12,8 @@ use crate::live::LiveRequest;
 macro_rules! call_in {
     ($request:expr, $($borrow:tt)+) => {
         match $request {
-            PeerRequest::Call(call) | PeerRequest::Send(call) | PeerRequest::Erase(call) => Some(call),
+            PeerRequest::Call(call) | PeerRequest::Send(call) => Some(call),
+            PeerRequest::Erase(call) | PeerRequest::AdminCall(call) => Some(call),
             PeerRequest::ClientCall(client) | PeerRequest::ClientSend(client) => Some($($borrow)+ client.call),
             PeerRequest::EditObject(edit) | PeerRequest::Replace(edit) => Some($($borrow)+ edit.call),
             PeerRequest::Sql(sql) => Some($($borrow)+ sql.call),

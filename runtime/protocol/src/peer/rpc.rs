@@ -4,7 +4,7 @@
 //! them itself because it also needs the owner's clock.
 
 use bytes::Bytes;
-use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_sharding::ids::{NodeId, ShardId, Tail};
 use shardloom_sharding::protocol::leader::{
     AcceptedPlan, PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, TotalProgress,
 };
@@ -112,6 +112,8 @@ rpcs! {
 
     // Status
     Serving => Serving(Vec<ShardId>);
+    SettleWrites(u64) => Serving(Vec<ShardId>);
+    ContentTag { shard: ShardId, tail: Tail } => ContentTag(Option<u64>);
     Loads => Loads(Vec<ShardLoad>);
     LoadReports { workloads_max: u32 } => LoadReports(Vec<load::ShardReport>);
     LoadSummary(load::SummaryRequest) => LoadSummary(load::LoadSummary);

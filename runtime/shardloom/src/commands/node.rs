@@ -399,6 +399,8 @@ fn run_node(config: NodeConfig) -> anyhow::Result<()> {
         let mut node = boot::run(config, shutdown.clone());
         let mut terminate = signal(SignalKind::terminate())?;
         let mut interrupt = signal(SignalKind::interrupt())?;
+        // Rotation hooks send SIGHUP. The node ignores it, because it reloads certificates by itself.
+        let _hangup = signal(SignalKind::hangup())?;
         loop {
             tokio::select! {
                 result = &mut node => return result,

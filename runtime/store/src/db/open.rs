@@ -10,6 +10,7 @@ use super::replacement::{self, prepare_staging_dir, sync_parent};
 use super::segments;
 use super::summary::{DbSummary, RowCounters, SUMMARY_KEY};
 use super::{Db, DbInner, run_sled, verify_crc};
+use crate::sectors;
 
 /// The file suffix of an unfinished sled snapshot, which sled would mistake for its newest one.
 const UNFINISHED_SUFFIX: &str = ".generating";
@@ -26,6 +27,16 @@ impl Db {
     ///
     /// After [`DbError::Damaged`], the directory must be removed and rebuilt.
     pub fn open(dir: &Path, name: &str) -> Result<Db, DbError> {
+        match Db::open_and_verify(dir, name) {
+            // sled reports failed reads and failed writes alike.
+            Err(DbError::Io { .. }) if has_unreadable_sector(dir) => {
+                Err(DbError::damaged(dir, "a sector is unreadable"))
+            }
+            result => result,
+        }
+    }
+
+    fn open_and_verify(dir: &Path, name: &str) -> Result<Db, DbError> {
         prepare(dir, name)?;
         let sled = open_when_unlocked(dir, SEGMENT_BYTES)?;
         let (mut summary, mut actual, mut rows) = (None, RowCounters::default(), sled.iter());
@@ -75,4 +86,11 @@ fn create(dir: &Path, staging_dir: &Path, name: &str) -> Result<(), DbError> {
     Db::new(staging_dir, sled, DbSummary::new(name)).checkpoint()?;
     fs::rename(staging_dir, dir).map_err(DbError::io("create", dir))?;
     sync_parent(dir)
+}
+
+fn has_unreadable_sector(dir: &Path) -> bool {
+    let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
+    entries.any(|entry| {
+        sectors::read_path(&entry.path()).is_ok_and(|contents| contents.first_unreadable.is_some())
+    })
 }

@@ -5,7 +5,8 @@
 //! copy:  magic "SLOOMSTM", format version (4), postcard encoding of `StoredLayout`, crc32 of all these (4)
 //! ```
 //!
-//! Numbers are little-endian. The file holds two copies because no table can be used without it.
+//! Numbers are little-endian. No table can be used without the manifest, so it is stored in two identical
+//! files, which share no sector and no inode. Release 0.1.0 reads and writes only the first.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -18,13 +19,16 @@ use serde::{Deserialize, Serialize};
 
 use super::GroupId;
 use super::layout::{Group, Layout, Run, Size, Slice};
-use super::table::{Disposal, GROUP_BYTES, TableDir, TableFile, TableInfo, full_key};
+use super::table::{Disposal, GROUP_BYTES, TableDir, TableFile, TableInfo, full_key, is_damage};
 use crate::data_dir::sync_dir;
 use crate::db::DbError;
 use crate::descriptors::open_with_retry;
+use crate::sectors;
 
-const FILE: &str = "manifest";
-const TEMPORARY_FILE: &str = "manifest.new";
+/// The first intact file is the manifest.
+const FILES: [&str; 2] = ["manifest", "manifest.copy"];
+pub(super) const LOST: &str = "neither `manifest` nor `manifest.copy` is intact. Put one of them back, or \
+                               restore a backup into a new cluster if no other node has the shards";
 const MAGIC: &[u8; 8] = b"SLOOMSTM";
 /// Covers the manifest and the tables. Newer versions are rejected.
 const FORMAT_VERSION: u32 = 1;
@@ -88,28 +92,57 @@ pub(super) fn encode(layout: &Layout) -> Vec<u8> {
 
 /// Atomically and durably replaces the manifest. After [`DbError::NoSpace`], the old one is still in place.
 pub(super) fn write(dir: &Path, contents: &[u8]) -> Result<(), DbError> {
-    let temporary = dir.join(TEMPORARY_FILE);
-    let result = open_with_retry(|| File::create(&temporary))
-        .and_then(|mut file| file.write_all(contents).and_then(|()| file.sync_all()))
-        .and_then(|()| fs::rename(&temporary, dir.join(FILE)));
-    result.map_err(|error| DbError::io("write the manifest of", dir)(error).into_copy_error(dir))?;
+    let temporary = |name| dir.join(format!("{name}.new"));
+    let write_error = |error| DbError::io("write the manifest of", dir)(error);
+    let result = FILES.into_iter().try_for_each(|name| {
+        let mut file = open_with_retry(|| File::create(temporary(name)))?;
+        file.write_all(contents)?;
+        file.sync_all()
+    });
+    let [first, second] = FILES;
+    let result = result.and_then(|()| fs::rename(temporary(first), dir.join(first)));
+    result.map_err(|error| write_error(error).into_copy_error(dir))?;
+    fs::rename(temporary(second), dir.join(second)).map_err(write_error)?;
     sync_dir(dir).map_err(DbError::io("sync", dir))
 }
 
-/// Reads the manifest, if there is one.
+/// Returns the disk space that [`write()`] needs.
+pub(super) fn disk_bytes(contents: &[u8]) -> u64 {
+    (contents.len() * FILES.len()) as u64
+}
+
+/// Reads the manifest, if there is one. Rewrites it if its files differ.
 pub(super) fn read(tables: &Arc<TableDir>) -> Result<Option<Layout>, DbError> {
     let dir = tables.path();
-    let contents = match fs::read(dir.join(FILE)) {
-        Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        contents => contents.map_err(DbError::io("read the manifest of", dir))?,
-    };
-    let damaged = || DbError::damaged(dir, "its manifest failed verification");
-    let (first, second) = contents.split_at(contents.len() / 2);
-    let (version, body) = verify(first).or_else(|| verify(second)).ok_or_else(damaged)?;
+    let mut files = Vec::new();
+    for name in FILES {
+        match sectors::read_path(&dir.join(name)) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            Err(error) if is_damage(&error) => files.push(Vec::new()),
+            contents => files.push(contents.map_err(DbError::io("read the manifest of", dir))?.bytes),
+        }
+    }
+    if files.is_empty() {
+        return Ok(None);
+    }
+    let damaged = || DbError::damaged(dir, LOST);
+    let mut copies = files.iter().flat_map(|file| <[&[u8]; 2]>::from(file.split_at(file.len() / 2)));
+    let (version, body) = copies.find_map(verify).ok_or_else(damaged)?;
     if version > FORMAT_VERSION {
         return Err(DbError::NewerVersion { dir: dir.to_owned(), found: version, known: FORMAT_VERSION });
     }
-    postcard::from_bytes(body).ok().and_then(|stored| load(tables, stored)).map(Some).ok_or_else(damaged)
+    let layout =
+        postcard::from_bytes(body).ok().and_then(|stored| load(tables, stored)).ok_or_else(damaged)?;
+    let contents = encode(&layout);
+    if files.iter().filter(|file| **file == contents).count() < FILES.len() {
+        tracing::warn!(dir = %dir.display(), "rewriting a missing, outdated or damaged copy of the manifest");
+        match write(dir, &contents) {
+            // The next commit writes both files.
+            Err(error) if error.is_no_space() => {}
+            result => result?,
+        }
+    }
+    Ok(Some(layout))
 }
 
 /// Returns the format version and the body of an intact copy.

@@ -7,7 +7,6 @@
 //! final before then: if the file is intact again at a later start, so is the group.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
@@ -25,7 +24,7 @@ use super::scrub::is_intact;
 use super::table::{Disposal, Entry, TableFile, is_damage};
 use super::{GroupId, StoreInner};
 use crate::db::DbError;
-use crate::descriptors::open_with_retry;
+use crate::sectors;
 
 impl StoreInner {
     /// Rewrites a table that has failed verification. The caller holds the compaction lock.
@@ -61,7 +60,7 @@ impl StoreInner {
             })
             .filter(|(id, slice)| !slice.is_incomplete || salvaged == Some(*id))
             .collect();
-        let contents = match open_with_retry(|| fs::read(table.path())) {
+        let contents = match sectors::read_path(&table.path()).map(|contents| contents.bytes) {
             Err(error) if is_damage(&error) => Vec::new(),
             contents => contents.map_err(DbError::io("read", &table.path()))?,
         };

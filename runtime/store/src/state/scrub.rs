@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 
 use lsm_tree::checksum::ChecksummedWriter;
+use rustix::fs::{Advice, fadvise};
 
 use super::StateStore;
 use super::table::{TableFile, is_damage};
@@ -54,11 +55,14 @@ impl Scrub {
 }
 
 pub(super) fn is_intact(table: &TableFile) -> io::Result<bool> {
-    let file = match open_with_retry(|| File::open(table.path())) {
-        Err(error) if is_damage(&error) => return Ok(false),
-        file => file?,
-    };
     let mut hasher = ChecksummedWriter::new(io::sink());
-    io::copy(&mut BufReader::with_capacity(READ_BYTES, file), &mut hasher)?;
-    Ok(hasher.checksum().into_u128() == table.info.checksum)
+    let result = open_with_retry(|| File::open(table.path())).and_then(|file| {
+        // The page cache is only a copy. A table is synced, so all of its pages can be dropped.
+        let _ = fadvise(&file, 0, None, Advice::DontNeed);
+        io::copy(&mut BufReader::with_capacity(READ_BYTES, file), &mut hasher)
+    });
+    match result {
+        Err(error) if is_damage(&error) => Ok(false),
+        result => result.map(|_| hasher.checksum().into_u128() == table.info.checksum),
+    }
 }

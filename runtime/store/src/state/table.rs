@@ -22,6 +22,7 @@ use serde::{Deserialize, Serialize};
 use super::{GroupId, ReadError};
 use crate::db::DbError;
 use crate::descriptors::open_with_retry;
+use crate::sectors;
 
 const TABLE_EXTENSION: &str = "table";
 /// The extension of a damaged table whose loss was accepted.
@@ -316,9 +317,10 @@ impl TableFile {
 /// An iterator over a part of a table.
 pub(super) type Entries = Box<dyn DoubleEndedIterator<Item = Result<Entry, ReadError>>>;
 
-/// Returns whether an error means that a file is missing or too short, and not that the disk has failed.
+/// Returns whether an error means that a file is missing, too short or unreadable.
 pub(super) fn is_damage(error: &io::Error) -> bool {
     matches!(error.kind(), ErrorKind::NotFound | ErrorKind::UnexpectedEof | ErrorKind::InvalidInput)
+        || sectors::is_unreadable(error)
 }
 
 impl Drop for TableFile {

@@ -82,7 +82,7 @@ impl SegmentCleaner {
             *self = SegmentCleaner {
                 segment,
                 sequence,
-                bytes: oldest.load()?,
+                bytes: oldest.load()?.0,
                 offset: FRAMES_START,
                 records: VecDeque::new(),
             };

@@ -67,9 +67,15 @@ pub(crate) fn recover(dir: &Path) -> Result<Option<RecoveredLog>, WalError> {
             );
             return Err(segment.damaged(40, detail));
         }
-        let bytes = segment.load()?;
+        let (bytes, first_unreadable) = segment.load()?;
         (end, last_batch) = replay.replay_segment(segment, &bytes)?;
         torn_bytes = check_tail(segment, &bytes, end, replay.next_sequence)?;
+        // An unreadable sector may hide acknowledged batches, unless the log ends cleanly before it.
+        if let Some(offset) = first_unreadable
+            && (torn_bytes > 0 || offset < end + FRAME_HEADER_BYTES as u64)
+        {
+            return Err(segment.damaged(offset, "a sector is unreadable"));
+        }
         if torn_bytes > 0 && segment.header.number != last {
             return Err(segment.damaged(end, format!("batch {} failed verification", replay.next_sequence)));
         }

@@ -14,6 +14,7 @@ use super::format::{FrameLocation, HEADER_BYTES, SegmentHeader};
 use super::record::{DiskRecord, LogId};
 use crate::data_dir::sync_dir;
 use crate::descriptors::open_with_retry;
+use crate::sectors;
 
 /// The file name of the next segment, which is zero-filled but not yet part of the log.
 const SPARE: &str = "spare";
@@ -106,11 +107,11 @@ impl Segment {
         Ok(Segment { header, path, file: prepared_file })
     }
 
-    /// Reads a whole segment file.
-    pub(crate) fn load(&self) -> Result<Bytes, WalError> {
-        let mut bytes = vec![0; self.header.file_bytes as usize];
-        self.file.read_exact_at(&mut bytes, 0).map_err(WalError::failed("reading", &self.path))?;
-        Ok(Bytes::from(bytes))
+    /// Reads a whole segment file, with zeros in place of unreadable sectors. Also returns the offset of the
+    /// first such sector.
+    pub(crate) fn load(&self) -> Result<(Bytes, Option<u64>), WalError> {
+        let contents = sectors::read(&self.file).map_err(read_error(&self.path, 0))?;
+        Ok((contents.bytes.into(), contents.first_unreadable))
     }
 
     /// Returns the location of the frame at `offset`.
@@ -123,7 +124,7 @@ impl Segment {
         let mut bytes = vec![0; location.bytes as usize];
         self.file
             .read_exact_at(&mut bytes, u64::from(location.offset))
-            .map_err(WalError::failed("reading", &self.path))?;
+            .map_err(read_error(&self.path, location.offset.into()))?;
         match DiskRecord::decode(&mut Bytes::from(bytes)) {
             Some(record) if record.key == log.0 && record.index == index => Ok(record.payload),
             _ => {
@@ -134,6 +135,17 @@ impl Segment {
 
     pub(crate) fn damaged(&self, offset: u64, detail: impl Into<String>) -> WalError {
         WalError::Damaged { file: self.path.clone(), offset, detail: detail.into() }
+    }
+}
+
+/// Returns an error mapper for reads, which reports unreadable and missing bytes as damage.
+fn read_error(file: &Path, offset: u64) -> impl Fn(io::Error) -> WalError {
+    move |error| {
+        if sectors::is_unreadable(&error) || error.kind() == io::ErrorKind::UnexpectedEof {
+            WalError::Damaged { file: file.to_owned(), offset, detail: error.to_string() }
+        } else {
+            WalError::failed("reading", file)(error)
+        }
     }
 }
 
@@ -149,7 +161,7 @@ pub(crate) fn open(dir: &Path, number: u32) -> Result<Segment, WalError> {
         return Err(damage_error(file_bytes, "the header is truncated"));
     }
     let mut bytes = [0; HEADER_BYTES];
-    file.read_exact_at(&mut bytes, 0).map_err(WalError::io("read", &path))?;
+    file.read_exact_at(&mut bytes, 0).map_err(read_error(&path, 0))?;
     let header = SegmentHeader::decode(&bytes).map_err(|error| WalError::header(&path, error))?;
     if header.number != number {
         return Err(damage_error(16, &format!("the file contains segment {:08x}", header.number)));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use shardloom_store::{LogId, Record, WalError};
+use shardloom_store::{DiskSpace, LogId, Record, SpaceWatermarks, WalError};
 
 use crate::fixtures::{append, content, open, set};
 
@@ -13,10 +13,13 @@ struct Tmpfs(PathBuf, #[allow(dead_code, reason = "keeps the mount point")] temp
 
 impl Tmpfs {
     fn mount(kib: usize) -> Option<Tmpfs> {
+        Tmpfs::mount_with(&format!("size={kib}k"))
+    }
+
+    fn mount_with(options: &str) -> Option<Tmpfs> {
         let dir = tempfile::tempdir().unwrap();
-        let size = format!("size={kib}k");
         let mount =
-            Command::new("mount").args(["-t", "tmpfs", "-o", &size, "tmpfs"]).arg(dir.path()).output();
+            Command::new("mount").args(["-t", "tmpfs", "-o", options, "tmpfs"]).arg(dir.path()).output();
         if !mount.is_ok_and(|mount| mount.status.success()) {
             eprintln!("skipped: a tmpfs cannot be mounted here");
             return None;
@@ -105,4 +108,17 @@ fn create_fails_without_space() {
     let rejection = shardloom_store::Wal::open(&dir, crate::fixtures::small_options()).unwrap_err();
     assert!(rejection.is_disk_full(), "{rejection}");
     assert!(crate::fixtures::segment_files(&dir).is_empty());
+}
+
+#[test]
+fn disk_without_free_inodes_is_full() {
+    let Some(disk) = Tmpfs::mount_with("size=1m,nr_inodes=200") else { return };
+    let space = DiskSpace::open(&disk.0, SpaceWatermarks { low_bytes: 1, high_bytes: 1 }).unwrap();
+    assert!(!space.is_full());
+    let files =
+        Vec::from_iter(std::iter::from_fn(|| tempfile::NamedTempFile::new_in(&disk.0).ok()).take(200));
+    assert!(files.len() < 200, "the disk must run out of inodes");
+    assert!(space.refresh().unwrap().full);
+    drop(files);
+    assert!(!space.refresh().unwrap().full);
 }

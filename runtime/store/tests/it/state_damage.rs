@@ -40,7 +40,8 @@ fn bit_flip_damages_at_most_one_group() {
     let Checked { store, groups } = create(original.path());
     drop(store);
     let image = DiskImage::capture(original.path());
-    let files: Vec<&String> = image.0.keys().filter(|name| !image.0[*name].is_empty()).collect();
+    let files: Vec<&String> =
+        image.0.keys().filter(|name| !image.0[*name].is_empty() && *name != "manifest.copy").collect();
     let mut losses = 0;
     for case in 0..300_usize {
         let (name, mut damaged_image) = (files[case % files.len()], image.clone());
@@ -67,7 +68,11 @@ fn bit_flip_damages_at_most_one_group() {
         }
         scrub(&store);
         assert!(failed_groups.len() <= 1, "byte {offset} of {name}: {failed_groups:?}");
-        assert_eq!(store.stats().damaged_tables, u64::from(name != "manifest"), "byte {offset} of {name}");
+        assert_eq!(
+            store.stats().damaged_tables,
+            u64::from(name.ends_with(".table")),
+            "byte {offset} of {name}"
+        );
         drop(store);
         assert_eq!(try_open(&dir, TABLE_BYTES).unwrap().damaged_groups(), failed_groups, "after a restart");
         losses += failed_groups.len();
@@ -179,9 +184,50 @@ fn restored_tables_restore_their_groups() {
 fn lost_manifest_deletes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     drop(create(dir.path()));
+    fs::remove_file(dir.path().join("manifest.copy")).unwrap();
     fs::write(dir.path().join("manifest"), "garbage").unwrap();
     assert!(try_open(dir.path(), TABLE_BYTES).unwrap_err().is_damaged());
     fs::remove_file(dir.path().join("manifest")).unwrap();
     assert!(try_open(dir.path(), TABLE_BYTES).unwrap_err().is_damaged());
     assert_eq!(tables(dir.path()).len(), 2);
+}
+
+#[test]
+fn either_manifest_file_restores_the_other() {
+    let dir = tempfile::tempdir().unwrap();
+    let Checked { store, groups } = create(dir.path());
+    drop(store);
+    let intact = fs::read(dir.path().join("manifest")).unwrap();
+    for contents in [None, Some(&[][..]), Some(&intact[..intact.len() - 1]), Some(&vec![0; intact.len()][..])]
+    {
+        for path in ["manifest", "manifest.copy"].map(|name| dir.path().join(name)) {
+            contents.map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes)).unwrap();
+            let store = try_open(dir.path(), TABLE_BYTES).unwrap();
+            for (group, rows) in &groups {
+                assert_eq!(store.scan(*group, Scan::ALL).unwrap(), Vec::from_iter(rows.clone()));
+            }
+            assert_eq!(fs::read(&path).unwrap(), intact);
+        }
+    }
+}
+
+#[test]
+fn scrub_reads_cached_tables_from_the_disk() {
+    let disk_reads = || {
+        let counters = fs::read_to_string("/proc/thread-self/io").unwrap_or_default();
+        counters.lines().find_map(|line| line.strip_prefix("read_bytes: ")?.parse::<u64>().ok()).unwrap_or(0)
+    };
+    let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
+    let store = create(dir.path()).store;
+    let start = disk_reads();
+    for table in tables(dir.path()) {
+        rustix::fs::fadvise(fs::File::open(&table).unwrap(), 0, None, rustix::fs::Advice::DontNeed).unwrap();
+        fs::read(table).unwrap();
+    }
+    let cached = disk_reads();
+    if cached == start {
+        return eprintln!("skipped: this file system does not count disk reads");
+    }
+    scrub(&store);
+    assert!(disk_reads() - cached >= store.stats().disk_bytes);
 }

@@ -76,6 +76,7 @@ function authorize(session, invocation, name) {
   const verdict = object.authorize?.(name, invocation);
   session.reader = reader;
   if (isThenable(verdict)) throw new TypeError("authorize returned a promise, but it must be synchronous");
+  invocation.isRejected = !verdict;
   if (!verdict) throw new Failed(`not authorized to ${name === "onConnect" ? "connect" : `call ${name}`}`);
 }
 
@@ -139,7 +140,9 @@ function runMethod(session, invocation) {
     authorize(session, invocation, "onConnect");
     return EMPTY_FEED;
   }
+  invocation.isRejected = true;
   const method = methodOf(session.definition, invocation);
+  invocation.isRejected = false;
   const isQuery = method.kind === "query";
   session.reader = isQuery ? `the query ${method.name}` : invocation.isInterruptCheck ? "authorize" : undefined;
   if (from === "" || !/^(timer|message|question)/.test(from)) authorize(session, invocation, method.name);
@@ -214,6 +217,7 @@ export function handlerFor(definition) {
     /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
     handle(request) {
       const invocation = new Invocation(request);
+      const previous = resident;
       const session = invocation.isResident && resident?.key === request.key ? resident : new Session(definition, request.key);
       if (invocation.isResident) resident = undefined;
       session.invocation = invocation;
@@ -222,6 +226,8 @@ export function handlerFor(definition) {
         if (!(reply instanceof Promise)) return succeed(session, reply);
         return reply.then((value) => succeed(session, value)).catch((error) => abort(session, error));
       } catch (error) {
+        // A new session may have unsaved writes from its constructor.
+        if (invocation.isRejected && session === previous) resident = session;
         return abort(session, error);
       }
     },

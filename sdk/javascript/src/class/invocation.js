@@ -13,6 +13,8 @@ export class Invocation {
   search = "";
   isQuery = false;
   isResident = false;
+  /** Whether the method is unknown or `authorize` has denied the caller, so that no method has run. */
+  isRejected = false;
   isInterruptCheck = false;
 
   /** @param {import("shardloom:shard/handler@0.1.0").Request} request */

@@ -22,6 +22,10 @@ INTERRUPT_HEADER = "shardloom-interrupt"
 RESIDENT_HEADER = "shardloom-resident"
 
 
+class _Denied(Failed):
+    """`authorize` has denied the caller, so no method has run."""
+
+
 class Dispatcher:
     """Turns requests into method calls on instances of one class."""
 
@@ -88,8 +92,8 @@ class Dispatcher:
 
     def _write(self, request: Request, run: Callable[[Durable], Reply]) -> Reply:
         is_resident = request.header(RESIDENT_HEADER) == "true"
-        # The instance is kept again only if the call succeeds.
-        instance = self.residents.pop(request.key, None) if is_resident else None
+        # The instance is kept again only if the call succeeds or is denied.
+        instance = previous = self.residents.pop(request.key, None) if is_resident else None
         context = self._new_context(request) if instance is None else context_of(instance)
         context.begin(request)
         try:
@@ -98,6 +102,10 @@ class Dispatcher:
             fields = None if self.definition.settings.get("resident") else _fields(instance)
             reply = run(instance)
             store_socket_data(context)
+        except _Denied:
+            if previous is not None:
+                self.residents[request.key] = previous
+            raise
         finally:
             context.request = None
         if is_resident and not context.is_stale:
@@ -127,7 +135,7 @@ class Dispatcher:
         if inspect.isawaitable(verdict):
             raise TypeError("authorize returned an awaitable, but it must be synchronous")
         if not verdict:
-            raise Failed("not authorized to " + ("connect" if method == "on_connect" else f"call {method}"))
+            raise _Denied("not authorized to " + ("connect" if method == "on_connect" else f"call {method}"))
 
     def _run_hook(self, hook: str, request: Request, instance: Durable) -> Reply:
         # A socket can outlive the version that accepted it.

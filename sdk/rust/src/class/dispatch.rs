@@ -14,6 +14,7 @@ pub(crate) const HOOK_HEADER: &str = "shardloom-socket";
 pub(crate) const INTERRUPT_HEADER: &str = "shardloom-interrupt";
 pub(crate) const RESIDENT_HEADER: &str = "shardloom-resident";
 
+const CONNECT_DENIED: &str = "not authorized to connect";
 /// The name that `authorize` receives for a socket connection.
 const CONNECT: &str = "on_connect";
 
@@ -24,19 +25,25 @@ const CONNECT: &str = "on_connect";
 /// `authorize` returns false.
 pub fn handle<C: Class>(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     let is_resident = call.header(RESIDENT_HEADER) == Some("true");
-    // A failed call does not put the object back, because its fields may reflect writes that were rolled
+    // A failed method does not put the object back, because its fields may reflect writes that were rolled
     // back.
     let cached = if is_resident { swap_resident(call, None) } else { None };
     let mut slot = cached.and_then(|object| object.downcast::<C>().ok()).map(|object| *object);
+    let was_cached = slot.is_some();
     let cx = &mut Context::new(call, state);
     let reply = match call.header(HOOK_HEADER) {
         Some(hook) if call.method().is_empty() => run_hook(&mut slot, cx, hook),
         _ => run_method(&mut slot, cx),
-    }?;
-    if let Some(object) = slot.filter(|_| is_resident) {
+    };
+    let is_rejected = |failure: &Failure| match failure {
+        Failure::Failed(text) => text.starts_with("not authorized to call ") || text == CONNECT_DENIED,
+        _ => !call.method().is_empty() && find_method(C::METHODS, call).is_err(),
+    };
+    let is_intact = reply.as_ref().err().is_none_or(|failure| was_cached && is_rejected(failure));
+    if let Some(object) = slot.filter(|_| is_resident && is_intact) {
         swap_resident(call, Some(Box::new(object)));
     }
-    Ok(reply)
+    reply
 }
 
 /// Returns the object, and constructs it on first use.
@@ -121,7 +128,7 @@ fn run_hook<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>, hook: &str)
 fn authorize<C: Class>(slot: &mut Option<C>, cx: &Context<'_, C>, method: &str) -> Result<(), Failure> {
     match C::__authorize(slot, cx, method)? {
         true => Ok(()),
-        false if method == CONNECT => Err(Failure::failed("not authorized to connect")),
+        false if method == CONNECT => Err(Failure::failed(CONNECT_DENIED)),
         false => Err(Failure::Failed(format!("not authorized to call {method}"))),
     }
 }

@@ -20,6 +20,10 @@ impl Document {
         Ok(Document { text: TEXT.get(cx.state)?.unwrap_or_default(), appends: 0 })
     }
 
+    fn authorize(cx: &Context<Self>, _method: &str) -> bool {
+        cx.caller() != Some("token:eve")
+    }
+
     #[call]
     fn append(&mut self, cx: &mut Context<Self>, word: &str) -> Result<(String, u32), Failure> {
         self.text.push_str(word);
@@ -80,4 +84,13 @@ fn eviction_reloads_the_fields() {
     world.object("a").append("x").unwrap();
     world.evict();
     assert_eq!(world.object("a").append("y"), Ok(("xy".into(), 1)));
+}
+
+#[test]
+fn denied_call_keeps_the_fields() {
+    let world = World::<Document>::new();
+    world.object("a").append("x").unwrap();
+    let denied = world.as_caller("token:eve").object("a").append("z");
+    assert_eq!(denied, Err(Failure::failed("not authorized to call append")));
+    assert_eq!(world.object("a").append("y"), Ok(("xy".into(), 2)));
 }

@@ -60,7 +60,7 @@ fn bit_flip_is_detected_or_harmless() {
 }
 
 /// Enough keys to cover most shards.
-const KEYS: usize = 60;
+pub(crate) const KEYS: usize = 60;
 /// Enough writes per key that no log holds them all, since a log retains 64 entries.
 const ROUNDS_TO_TRUNCATE_LOG: usize = 80;
 
@@ -68,7 +68,7 @@ fn value(key: usize) -> String {
     format!("the value of key {key:03}, which nobody else has")
 }
 
-fn put_all(cluster: &Cluster, rounds: usize) -> Result<()> {
+pub(crate) fn put_all(cluster: &Cluster, rounds: usize) -> Result<()> {
     for round in 0..rounds {
         for key in 0..KEYS {
             let value = if round + 1 == rounds { value(key) } else { format!("round {round}") };
@@ -79,7 +79,7 @@ fn put_all(cluster: &Cluster, rounds: usize) -> Result<()> {
 }
 
 /// Returns the keys that hold their last value. Any other key must return an error, not a wrong value.
-fn intact_keys(cluster: &Cluster, node: usize) -> Result<Vec<usize>> {
+pub(crate) fn intact_keys(cluster: &Cluster, node: usize) -> Result<Vec<usize>> {
     let mut intact = Vec::new();
     for key in 0..KEYS {
         let reply = cluster.call(node, "kv", &format!("k{key}"), "get", b"")?;
@@ -97,7 +97,7 @@ fn intact_keys(cluster: &Cluster, node: usize) -> Result<Vec<usize>> {
 
 /// Waits until every node has flushed its state and truncated its logs as far as it can. Writes as little as
 /// possible, because a long log would drop the values.
-fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
+pub(crate) fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
     let rounds = |node: usize| cluster.metric::<u64>(node, "shardloom_state_flushes_total");
     let nodes: Vec<usize> = cluster.running().map(|node| node.index).collect();
     // The first flush may have started before the last write.
@@ -276,7 +276,9 @@ fn every_node_reports_shards_without_an_intact_replica() {
         put_all(cluster, 6)?;
         wait_until_flushed(cluster)?;
         cluster.terminate(1)?;
-        fs::remove_file(cluster.node(1).data_directory().join("state/manifest"))?;
+        for file in ["state/manifest", "state/manifest.copy"] {
+            fs::remove_file(cluster.node(1).data_directory().join(file))?;
+        }
         cluster.restart(1)?;
         until("the outage to be reported", READY_TIMEOUT, || {
             let status = cluster.status(0)?;

@@ -247,3 +247,35 @@ fn different_secret_forms_separate_cluster() {
     };
     run().unwrap_or_else(|error| panic!("{error:#}"));
 }
+
+#[test]
+fn replaced_machines_wait_while_the_survivor_is_stopped() -> Result<()> {
+    let mut machines = Machines::new(3, 2)?;
+    (0..3).try_for_each(|index| machines.start(index))?;
+    let original = machines.wait_for_cluster(&[0, 1, 2])?;
+    until("three voters", BOOTSTRAP_TIMEOUT, || {
+        shardloom_harness::http::check_voter_count(&machines.status(0)?)
+    })?;
+    let records = [1, 2].map(|index| machines.nodes[index].data_directory().join("found-cluster"));
+    machines.nodes[1..].iter_mut().try_for_each(NodeProcess::kill)?;
+    for (index, record) in (1..).zip(&records) {
+        fs::remove_dir_all(machines.nodes[index].data_directory())?;
+        machines.start(index)?;
+        until("the survivor to be found", BOOTSTRAP_TIMEOUT, || Ok(fs::metadata(record)?))?;
+    }
+    machines.nodes.iter_mut().try_for_each(NodeProcess::kill)?;
+    for index in [1, 2] {
+        fs::remove_file(machines.nodes[index].log_path())?;
+        machines.start(index)?;
+    }
+    until("both nodes to refuse a bootstrap", BOOTSTRAP_TIMEOUT, || {
+        ensure!(
+            machines.nodes[1..].iter().all(|node| node.log_tail().contains("has found a cluster before"))
+        );
+        Ok(())
+    })?;
+    ensure!(machines.status(1).is_err(), "a second cluster has formed");
+    records.iter().try_for_each(fs::remove_file)?;
+    ensure!(machines.wait_for_cluster(&[1, 2])? != original);
+    Ok(())
+}

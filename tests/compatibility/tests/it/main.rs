@@ -5,14 +5,15 @@ mod recorded_cluster;
 mod tables;
 
 use std::fs;
+use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_compatibility::{
     BUCKET_ARCHIVE, COMPONENTS, Exchange, FEATURES, KEYS, LANGUAGES, PENDING_WORK, PYTHON_WORKFLOW, SQL,
-    TABLES, TYPESCRIPT_WORKFLOW, WORKLOAD, builds, collect_exchanges, find_regressions, restore_bucket,
-    restore_directory, single_node, verify_components, verify_features, verify_feed_resumes,
+    TABLES, TYPESCRIPT_WORKFLOW, WORKLOAD, builds, collect_exchanges, components_in, find_regressions,
+    restore_bucket, restore_directory, single_node, verify_components, verify_features, verify_feed_resumes,
     verify_pending_work, verify_sql, verify_tables, verify_workflow,
 };
 use shardloom_harness::ClusterOptions;
@@ -127,6 +128,30 @@ fn sql_databases_match_their_migrations() -> Result<()> {
 #[test]
 fn typescript_workflow_runs_finish() -> Result<()> {
     upgrade_and_restore(TYPESCRIPT_WORKFLOW, |cli, _| verify_workflow(cli))
+}
+
+#[test]
+fn admin_controls_released_runs_whose_users_have_jwts() -> Result<()> {
+    // The admin has no account at the issuer, so it need not answer.
+    let issuer = TcpListener::bind("127.0.0.1:0")?;
+    let callers = format!("--callers=jwt:http://{}", issuer.local_addr()?);
+    for recording in recorded(TYPESCRIPT_WORKFLOW)? {
+        with_cluster(single_node(), |cluster| {
+            restore_directory(cluster, &recording)?;
+            let components = components_in(&cluster.node(0).data_directory())?;
+            cluster.deploy_file(components.first().context("no component")?, "orders", &[&callers])?;
+            ensure!(cluster.cli(&["workflow", "start", "orders", "new", "new"]).is_err());
+            cluster.cli(&["workflow", "signal", "orders", "signal", "approved", "ada"])?;
+            cluster.cli(&["workflow", "cancel", "orders", "sleep", "fraud"])?;
+            ensure!(cluster.cli(&["workflow", "list", "orders", "--status=cancelled"])?.contains("sleep"));
+            let audit = cluster.cli(&["audit"])?;
+            for action in ["signal the workflow run", "cancel the workflow run"] {
+                ensure!(audit.contains(action), "{audit}");
+            }
+            Ok(())
+        });
+    }
+    Ok(())
 }
 
 #[test]

@@ -62,3 +62,17 @@ tests:
               description: Run `shardloom status` to find the cause, and look up the error code in the manual.
       - eval_time: 12m
         alertname: ShardloomComponentFails
+  - interval: 5m
+    input_series:
+      - {series: 'shardloom_last_backup_timestamp_seconds{job="shardloom"}', values: '3600x600'}
+      - {series: 'shardloom_last_backup_timestamp_seconds{job="without-backups"}', values: '0x600'}
+    alert_rule_test:
+      - eval_time: 30h
+        alertname: ShardloomBackupOld
+      - eval_time: 49h
+        alertname: ShardloomBackupOld
+        exp_alerts:
+          - exp_labels: {job: shardloom, severity: warning}
+            exp_annotations:
+              summary: The last complete backup is 2d 0h 0m 0s old
+              description: Check the log of the backup job, and `shardloom operations`.

@@ -43,7 +43,7 @@ pub(crate) struct CallOptions {
     /// File with a caller token, for workloads deployed with `--callers`. If you omit this flag and the
     /// workload requires a token, the token saved by `shardloom login` is used.
     #[arg(long, value_name = "FILE")]
-    token_file: Option<PathBuf>,
+    pub(crate) token_file: Option<PathBuf>,
     /// Timeout for the call, in milliseconds. Defaults to the workload's timeout, or 10 s if it has none.
     #[arg(long, value_name = "MS")]
     timeout_ms: Option<u64>,

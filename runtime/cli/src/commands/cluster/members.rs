@@ -14,7 +14,7 @@ use shardloom_api::tolerance::removal_warning;
 
 use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 use crate::{node_selector, output, progress, terms};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
@@ -108,7 +108,10 @@ impl MemberCommand {
     pub fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
         let mut note = "";
-        let node = &node_selector::resolve(&client, self.node())?;
+        let node = &match self {
+            Self::Add { .. } | Self::Release { .. } => node_selector::resolve(&client, self.node())?,
+            _ => node_selector::resolve_strictly(&client, self.node())?,
+        };
         let response = match &self {
             Self::Add { .. } => send_change(&client, &nodes::ADD, node, &(), &())?,
             Self::Drain { wait, yes, .. } => {
@@ -203,14 +206,7 @@ fn confirm_loss(
 ) -> anyhow::Result<()> {
     // If the status is unavailable, the request itself reports the problem.
     let Ok(status) = client.read(&STATUS) else { return Ok(()) };
-    match (describe_loss(&status.value), PromptMode::detect(yes)) {
-        (Some(loss), PromptMode::Interactive) => prompt::confirm(&loss),
-        (Some(loss), PromptMode::NonInteractive) => {
-            output::print_stderr(format!("shardloom: {loss}"));
-            Ok(())
-        }
-        (None, _) => Ok(()),
-    }
+    describe_loss(&status.value).map_or(Ok(()), |loss| PromptMode::detect(yes).guard(&loss))
 }
 
 /// Waits until a node owns no shard, holds no replica and has no vote.

@@ -2,18 +2,19 @@
 
 use std::path::{Path, PathBuf};
 
+use anyhow::Context;
 use clap::{Args, Subcommand};
 use indicatif::HumanBytes;
 use serde::Serialize;
 use serde_json::json;
 use shardloom_api::calendar;
+use shardloom_backup::bucket::catalog::{self, BackupSummary};
 use shardloom_backup::bucket::client::Bucket;
-use shardloom_backup::bucket::index::{self, BackupIndex};
-use shardloom_backup::bucket::marker;
 use shardloom_backup::bucket::prune::PruneJob;
-use shardloom_backup::bucket_url::{BackupId, BucketUrl};
-use shardloom_backup::parallel::map_shards;
+use shardloom_backup::bucket::{download, marker};
+use shardloom_backup::bucket_url::BucketUrl;
 
+use super::backup::describe_partial;
 use super::buckets::{self, ABANDONED_AFTER, RetentionFlags};
 use super::restore::steps::VerifiedBackup;
 use crate::duration::Age;
@@ -48,7 +49,8 @@ enum BackupsAction {
   shardloom backups verify ./backup-monday
   shardloom backups verify s3://acme-backups/production")]
     Verify {
-        /// Backup directory, `s3://BUCKET/PREFIX` for the newest backup there, or `s3://BUCKET/PREFIX/ID`.
+        /// Backup directory, `s3://BUCKET/PREFIX` for each cluster's newest backup there, or
+        /// `s3://BUCKET/PREFIX/ID`.
         location: PathBuf,
     },
     /// Delete old backups from a bucket, and the data that only they use.
@@ -103,57 +105,40 @@ fn open(url: &str) -> anyhow::Result<Bucket> {
     buckets::open(&url)
 }
 
-/// A complete backup.
-#[derive(Serialize)]
-struct BackupSummary {
-    id: BackupId,
-    url: String,
-    cluster_id: String,
-    started_at_unix_s: u64,
-    shards: u32,
-    rows: u64,
-    /// The uncompressed size.
-    bytes: u64,
-    /// The size of the blobs that this backup uploaded.
-    bytes_added: u64,
-}
-
-impl BackupSummary {
-    fn new(bucket: &Bucket, id: BackupId, index: &BackupIndex) -> BackupSummary {
-        let manifest = &index.manifest;
-        BackupSummary {
-            id,
-            url: bucket.url.with_backup(Some(id)).to_string(),
-            cluster_id: manifest.cluster.clone(),
-            started_at_unix_s: manifest.begun_at_unix_s,
-            shards: manifest.shard_count,
-            rows: manifest.rows(),
-            bytes: manifest.bytes(),
-            bytes_added: index.bytes_added_by(id),
+fn list(global: &Global, bucket: &Bucket) -> anyhow::Result<()> {
+    let mut incomplete = marker::list(bucket)?;
+    let mut backups = Vec::new();
+    let mut partial = Vec::new();
+    let mut damaged = Vec::new();
+    let mut notes = String::new();
+    for entry in catalog::read(bucket)? {
+        let id = entry.id();
+        incomplete.remove(&id);
+        if let Some(damage) = &entry.damage {
+            output::print_stderr(format!("shardloom: warning: the backup {id} is damaged: {damage}"));
+            damaged.push(id);
+        } else if entry.is_partial() {
+            partial.extend(entry.summary);
+        } else {
+            backups.extend(entry.summary);
         }
     }
-}
-
-fn list(global: &Global, bucket: &Bucket) -> anyhow::Result<()> {
-    let (mut incomplete, complete) = (marker::list(bucket)?, index::list(bucket)?);
-    incomplete.retain(|id| !complete.contains(id));
-    let summaries = map_shards(complete, |id| match BackupIndex::fetch(bucket, id) {
-        Ok(index) => Ok(index.map(|index| BackupSummary::new(bucket, id, &index))),
-        // A damaged backup must not hide the others.
-        Err(error) => {
-            output::print_stderr(format!("shardloom: warning: {error:#}"));
-            Ok(None)
-        }
-    })?;
-    let backups: Vec<BackupSummary> = summaries.into_iter().flatten().collect();
-    global.output().print(&json!({ "backups": backups, "incomplete": incomplete }), || {
-        let notes =
-            incomplete.iter().map(|id| format!("\n{id} is incomplete: it is running or was interrupted"));
+    notes.extend(
+        partial
+            .iter()
+            .map(|backup| format!("\n{} is {}", backup.id, describe_partial(&backup.missing_shards))),
+    );
+    notes.extend(
+        incomplete.iter().map(|id| format!("\n{id} is incomplete: it is running or was interrupted")),
+    );
+    let reply =
+        json!({ "backups": backups, "incomplete": incomplete, "partial": partial, "damaged": damaged });
+    global.output().print(&reply, || {
         let table = match backups.is_empty() {
             true => format!("{} has no complete backup.", bucket.url),
             false => format_table(&backups),
         };
-        table.trim_end().to_owned() + &notes.collect::<String>()
+        table.trim_end().to_owned() + &notes
     })
 }
 
@@ -176,8 +161,53 @@ fn format_table(backups: &[BackupSummary]) -> String {
 }
 
 fn verify(global: &Global, location: &Path) -> anyhow::Result<()> {
-    let backup = VerifiedBackup::open(location)?;
-    let (location, shards, rows) = (backup.location.display(), backup.shard_count(), backup.manifest.rows());
-    let reply = json!({ "directory": location.to_string(), "shards": shards, "rows": rows });
-    global.output().print(&reply, || format!("{location} is intact: {shards} shard(s) with {rows} row(s)"))
+    let mut reports = Vec::new();
+    if let Some(url) = BucketUrl::detect(location)? {
+        let bucket = buckets::open(&url)?;
+        for id in url.backup.map_or_else(|| catalog::newest_per_cluster(&bucket), |id| Ok(vec![id]))? {
+            reports.push(VerifyReport::read(url.with_backup(Some(id)).to_string().as_ref())?);
+            download::verify_auxiliary_blobs(&bucket, &download::find(&bucket, id)?.0)
+                .context("the backup can be restored, but data for later incremental backups is damaged")?;
+        }
+    } else {
+        reports.push(VerifyReport::read(location)?);
+    }
+    let mut reply = json!(reports.last());
+    reply["backups"] = json!(reports);
+    global.output().print(&reply, || Vec::from_iter(reports.iter().map(VerifyReport::describe)).join("\n"))
+}
+
+/// A backup whose checksums match.
+#[derive(Serialize)]
+struct VerifyReport {
+    directory: String,
+    cluster_id: String,
+    shards: u32,
+    missing_shards: Vec<u32>,
+    rows: u64,
+}
+
+impl VerifyReport {
+    fn read(location: &Path) -> anyhow::Result<VerifyReport> {
+        let manifest = VerifiedBackup::open(location, None)?.manifest;
+        Ok(VerifyReport {
+            directory: location.display().to_string(),
+            rows: manifest.rows(),
+            shards: manifest.shard_count,
+            cluster_id: manifest.cluster,
+            missing_shards: manifest.missing_shards,
+        })
+    }
+
+    fn describe(&self) -> String {
+        let VerifyReport { directory, cluster_id, shards, missing_shards, rows } = self;
+        let shards = *shards as usize - missing_shards.len();
+        let text =
+            format!("{directory} is intact: {shards} shard(s) with {rows} row(s) of cluster {cluster_id}");
+        if missing_shards.is_empty() {
+            text
+        } else {
+            format!("{text}\nthe backup is {}", describe_partial(missing_shards))
+        }
+    }
 }

@@ -3,6 +3,7 @@
 pub(super) mod backup;
 pub(super) mod backups;
 mod buckets;
+pub(super) mod fence;
 pub(super) mod operations;
 pub(super) mod restore;
 pub(super) mod to_objects;

@@ -5,22 +5,26 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::Args;
 use sha2::{Digest as _, Sha256};
+use shardloom_api::Code;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::manifest::Manifest;
-use shardloom_api::workloads::{DEPLOY, Deploy as Deployed};
+use shardloom_api::workloads::{DEPLOY, Deploy as Deployed, SHOW};
+use shardloom_host::DeclaredSettings;
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::canary::CanaryShare;
 
 use super::{differences, label_notice};
 use crate::client::{ApiResponse, Client, LONG_TIMEOUT};
+use crate::client_error::ClientError;
 use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
-use crate::progress;
 pub(crate) use crate::project::is_built_in;
 use crate::project::{Project, ProjectKind};
 use crate::prompt::PromptMode;
 use crate::upload::upload_bytes;
+use crate::{access_changes, progress};
 
 /// The largest file that the CLI uploads. Nodes have their own, lower limit.
 const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
@@ -86,7 +90,7 @@ pub struct Deploy {
     /// uses a missing import.
     #[arg(long)]
     allow_missing_imports: bool,
-    /// Do not ask for confirmation before `--require-label` moves shards.
+    /// Do not ask for confirmation before the deploy weakens access, or `--require-label` moves shards.
     #[arg(long, short)]
     yes: bool,
 }
@@ -122,6 +126,7 @@ impl Deploy {
         let labels = self.require_label.into_iter().collect();
         label_notice::announce(&client, &name, &labels, PromptMode::detect(self.yes))?;
         let response = deploy(&client, &name, &component, options, |mut manifest| {
+            guard_access(&client, &name, &component, manifest.spec.clone(), PromptMode::detect(self.yes))?;
             manifest.uses_built_in_function = uses_built_in_function;
             let shard_function = shard_function.map(|file| upload(&client, &file, &UploadQuery::default()));
             manifest.spec.shard_function = shard_function.transpose()?;
@@ -134,6 +139,30 @@ impl Deploy {
         }
         Ok(())
     }
+}
+
+/// Guards against a deploy that removes access restrictions, usually because a flag was forgotten.
+fn guard_access(
+    client: &Client,
+    name: &str,
+    component: &Path,
+    mut spec: WorkloadSpec,
+    mode: PromptMode,
+) -> anyhow::Result<()> {
+    let current = match client.read_resource(&SHOW, name) {
+        Err(ClientError::Rejected { problem, .. })
+            if problem.is(Code::UnknownWorkload) || problem.is(Code::Forbidden) =>
+        {
+            return Ok(());
+        }
+        details => details?.value.workload.spec,
+    };
+    // A class declares its internal methods itself. The node reports an invalid declaration.
+    if let Ok(declared) = DeclaredSettings::from_component(&std::fs::read(component)?) {
+        declared.apply(&mut spec);
+    }
+    let changes = access_changes::describe("the deploy", name, &current, &spec);
+    if changes.is_empty() { Ok(()) } else { mode.guard(&changes.join("\n")) }
 }
 
 /// Formats the result of a deploy.

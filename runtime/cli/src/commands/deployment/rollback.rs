@@ -2,13 +2,12 @@
 
 use clap::Args;
 use shardloom_api::workloads::{ROLL_BACK, RollBackQuery, SHOW, VersionChange, WorkloadDetails};
-use shardloom_protocol::admission::AuthMode;
 
 use super::differences;
 use crate::client::{LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
-use crate::output;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
+use crate::{access_changes, output};
 
 /// Cancel a canary or return to an earlier version.
 ///
@@ -25,7 +24,7 @@ pub struct Rollback {
     #[arg(long, value_name = "VERSION")]
     to: Option<u64>,
     /// Do not prompt for confirmation, even if the earlier version has weaker access restrictions. When not
-    /// run in a terminal, the command proceeds without prompting.
+    /// run in a terminal, the command prints a warning and proceeds.
     #[arg(long, short)]
     yes: bool,
 }
@@ -33,11 +32,11 @@ pub struct Rollback {
 impl Rollback {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        if PromptMode::detect(self.yes) == PromptMode::Interactive {
-            let details = client.request(&SHOW, &self.name, &(), &(), SHORT_TIMEOUT)?.value;
-            if let Some(warning) = access_warning(&details, self.to) {
-                prompt::confirm(&warning)?;
-            }
+        // If the workload cannot be read, the rollback itself reports the problem.
+        if let Ok(details) = client.request(&SHOW, &self.name, &(), &(), SHORT_TIMEOUT)
+            && let Some(warning) = access_warning(&details.value, self.to)
+        {
+            PromptMode::detect(self.yes).guard(&warning)?;
         }
         let query = RollBackQuery { to: self.to };
         let response = client.request(&ROLL_BACK, &self.name, &query, &(), LONG_TIMEOUT)?;
@@ -63,21 +62,9 @@ fn access_warning(details: &WorkloadDetails, to: Option<u64>) -> Option<String> 
     if details.workload.canary.is_some() {
         return None;
     }
-    let (name, to, from) = (&details.workload.name, target.version, current.version);
-    let is_open = |callers: &AuthMode| *callers == AuthMode::Open;
-    if is_open(&target.spec.callers) && !is_open(&current.spec.callers) {
-        return Some(format!(
-            "Anyone can call version {to} of {name}, whereas version {from} requires a token."
-        ));
-    }
-    let exposed_methods: Vec<&str> =
-        current.spec.host_only.difference(&target.spec.host_only).map(String::as_str).collect();
-    (!exposed_methods.is_empty()).then(|| {
-        format!(
-            "Clients can call {} in version {to} of {name}, but not in version {from} (--host-only).",
-            exposed_methods.join(", ")
-        )
-    })
+    let action = format!("the rollback to version {}", target.version);
+    let changes = access_changes::describe(&action, &details.workload.name, &current.spec, &target.spec);
+    (!changes.is_empty()).then(|| changes.join("\n"))
 }
 
 #[cfg(test)]
@@ -110,8 +97,8 @@ mod tests {
             ..WorkloadDetails::default()
         };
         let warning = |to| access_warning(&details, to).unwrap_or_default();
-        assert!(warning(Some(1)).contains("Anyone can call version 1"));
+        assert!(warning(Some(1)).contains("version 1 removes --callers"));
         assert_eq!(warning(Some(2)), "");
-        assert!(warning(None).contains("Clients can call release in version 3"));
+        assert!(warning(None).contains("version 3 removes --host-only release"));
     }
 }

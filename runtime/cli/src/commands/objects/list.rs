@@ -6,6 +6,7 @@ use shardloom_api::text::escape_line;
 
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
+use crate::output;
 
 /// List the objects of a workload.
 ///
@@ -37,16 +38,11 @@ impl Objects {
         global.output().print(&response.json, || {
             let mut text: String =
                 response.value.objects.iter().map(|key| format!("{}\n", escape_line(key))).collect();
-            if response.value.unknown_shards > 0 {
-                text.push_str(&format!(
-                    "{} shard(s) are unavailable, so their keys are not listed\n",
-                    response.value.unknown_shards
-                ));
-            }
             if let Some(next) = &response.value.next {
                 text.push_str(&format!("there may be more results; continue with --after {next:?}\n"));
             }
-            if text.is_empty() { "no objects\n".into() } else { text }
-        })
+            if text.is_empty() && response.value.unknown_shards == 0 { "no objects\n".into() } else { text }
+        })?;
+        output::ensure_complete(response.value.unknown_shards)
     }
 }

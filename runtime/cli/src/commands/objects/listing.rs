@@ -7,8 +7,6 @@ use crate::client::ClientError;
 /// A timer or a message.
 pub(super) trait ListItem: Sized {
     const PLURAL: &str;
-    /// The end of the note that starts with "N shard(s) are unavailable".
-    const UNAVAILABLE_NOTE: &str;
 
     fn paused_note(workload: &str) -> String;
 
@@ -32,9 +30,6 @@ impl<T: ListItem> Page<T> {
             if self.items.is_empty() { format!("no {}\n", T::PLURAL) } else { T::table(&self.items) };
         if self.is_paused {
             text += &format!("{}\n", T::paused_note(workload));
-        }
-        if self.unknown_shards > 0 {
-            text += &format!("{} shard(s) are unavailable{}\n", self.unknown_shards, T::UNAVAILABLE_NOTE);
         }
         if let Some(last) = self.items.last().filter(|_| self.more) {
             text += &format!("there may be more results; continue with --after {}\n", last.cursor());

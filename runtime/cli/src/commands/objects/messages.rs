@@ -119,12 +119,14 @@ impl Messages {
                 .request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)
                 .is_ok_and(|page| !page.value.messages.is_empty())
         };
+        let unknown_shards = response.value.unknown_shards;
         global.output().print(&response.json, || {
             if !self.given_up && has_dead_letters() {
                 output::print_stderr("shardloom: dead letters are not shown; list them with --dead-letters");
             }
             to_page(response.value).to_text(&self.workload)
-        })
+        })?;
+        output::ensure_complete(unknown_shards)
     }
 
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
@@ -181,7 +183,6 @@ fn to_page(list: shardloom_api::messages::Messages) -> Page<Message> {
 
 impl ListItem for Message {
     const PLURAL: &str = "messages";
-    const UNAVAILABLE_NOTE: &str = "; their messages are not listed";
 
     fn paused_note(workload: &str) -> String {
         format!("delivery is paused; run `shardloom resume {workload}` to resume it")

@@ -137,7 +137,9 @@ impl Timers {
             limit: Some(self.limit),
         };
         let response = global.client()?.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
-        global.output().print(&response.json, || to_page(response.value).to_text(&self.workload))
+        let unknown_shards = response.value.unknown_shards;
+        global.output().print(&response.json, || to_page(response.value).to_text(&self.workload))?;
+        output::ensure_complete(unknown_shards)
     }
 
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
@@ -199,7 +201,6 @@ fn to_page(list: shardloom_api::timers::Timers) -> Page<Timer> {
 
 impl ListItem for Timer {
     const PLURAL: &str = "timers";
-    const UNAVAILABLE_NOTE: &str = ", so their timers are not listed";
 
     fn paused_note(workload: &str) -> String {
         format!("timers are paused; run `shardloom resume {workload}` to resume them")

@@ -3,12 +3,17 @@
 use anyhow::ensure;
 use clap::Args;
 use serde_json::{Value, json};
+use shardloom_api::Code;
 use shardloom_api::text::escape_line;
+use shardloom_api::workflows::{CHANGE, WorkflowChange};
+use shardloom_protocol::call::GuestFailure;
 
 use super::RunArgs;
+use crate::client_error::ClientError;
 use crate::commands::calls::call::CallOptions;
 use crate::commands::calls::invocation::{Invocation, to_json};
 use crate::global::Global;
+use crate::request::LONG_TIMEOUT;
 
 /// Start a run.
 ///
@@ -112,7 +117,21 @@ fn call(
     method: &str,
     arguments: &[String],
 ) -> anyhow::Result<Value> {
-    let reply = options.call(global, workload, key, &Invocation::with_arguments(method, arguments))?;
+    let reply = match options.call(global, workload, key, &Invocation::with_arguments(method, arguments)) {
+        // An admin need not be one of the workload's users.
+        Err(error) if method != "start" && options.token_file.is_none() && is_denial(&error) => {
+            let arguments =
+                arguments.iter().map(|text| serde_json::from_str(text)).collect::<Result<_, _>>()?;
+            let change = WorkflowChange { key: key.clone(), method: method.to_owned(), arguments };
+            return Ok(global
+                .client()?
+                .request(&CHANGE, workload, &(), &change, LONG_TIMEOUT)?
+                .value
+                .changed
+                .into());
+        }
+        reply => reply?,
+    };
     let result: Value = serde_json::from_slice(&reply.body).unwrap_or_default();
     ensure!(
         if method == "start" { result["status"].is_string() } else { result.is_boolean() },
@@ -120,4 +139,11 @@ fn call(
          `Workflow`"
     );
     Ok(result)
+}
+
+/// Returns whether the workload has rejected the caller, so that the method did not run.
+fn is_denial(error: &anyhow::Error) -> bool {
+    let Some(ClientError::Rejected { problem, .. }) = error.downcast_ref() else { return false };
+    [Code::Unauthenticated, Code::Forbidden, Code::IssuerUnavailable].into_iter().any(|code| problem.is(code))
+        || GuestFailure::Failed(problem.detail.clone()).is_denial()
 }

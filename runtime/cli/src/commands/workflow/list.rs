@@ -7,6 +7,7 @@ use shardloom_api::workflows::{LIST, WorkflowListQuery, WorkflowRuns, WorkflowSt
 use super::{ERROR_CHARS_MAX, format_time};
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
+use crate::output;
 use crate::shell::quote;
 use crate::table::{Align, Table, truncate};
 
@@ -51,7 +52,8 @@ impl List {
             list.runs.extend(page.runs);
             (list.next, list.unknown_shards) = (page.next, list.unknown_shards.max(page.unknown_shards));
             if list.next.is_none() || list.runs.len() >= limit {
-                return global.output().print(&serde_json::to_value(&list)?, || format_list(&list));
+                global.output().print(&serde_json::to_value(&list)?, || format_list(&list))?;
+                return output::ensure_complete(list.unknown_shards);
             }
         }
     }
@@ -82,9 +84,6 @@ fn format_list(list: &WorkflowRuns) -> String {
         ]);
     }
     let mut text = if list.runs.is_empty() { "no runs\n".to_owned() } else { table.to_string() };
-    if list.unknown_shards > 0 {
-        text += &format!("{} shard(s) are unavailable, so their runs are not listed\n", list.unknown_shards);
-    }
     if let Some(next) = &list.next {
         let next = quote(&shardloom_api::text::escape_line(next));
         text += &format!("there may be more results; continue with --after={next}\n");

@@ -53,8 +53,10 @@ async fn line_endings_and_padding_are_not_edits() {
 #[tokio::test]
 async fn down_sections_do_not_run() {
     let mut runner = SqlRunner::new(&[]).await;
-    let mut scripts =
-        vec![format!("-- down\n{CREATE}"), format!("-- +goose Up\n-- +goose Downgrade\n{CREATE}")];
+    let mut scripts = vec![
+        format!("-- down payments\n{CREATE}"),
+        format!("-- +goose Up\n-- Downgrade old plans\n{CREATE}"),
+    ];
     scripts.push(format!("{CREATE}\n-- +goose Down\nDROP TABLE issues;"));
     for prefix in ["-- +goose ", "--+migrate ", "  -- migrate:", "-- "] {
         let (up, down) = (format!("{prefix}Up\r\n{CREATE}\n"), format!("{prefix}Down\nDROP TABLE issues;\n"));

@@ -26,7 +26,7 @@ use self::erased_keys::ErasedKeys;
 use self::failures::{FailureLog, FailureReport};
 use self::last_calls::{CallInfo, LastCalls};
 use self::traffic::{INTERVAL_S, Traffic};
-use super::outcome::{CallOutcome, STATUS_4XX, failure_code};
+use super::outcome::{CallOutcome, STATUS_4XX, failure_outcome};
 use super::request::CallKind;
 use crate::problem::Code;
 use crate::telemetry::latencies::bucket_of;
@@ -187,7 +187,7 @@ fn outcome_name(outcome: &CallOutcome) -> Option<&'static str> {
         | CallOutcome::Aborted
         | CallOutcome::Lost => None,
         CallOutcome::Ran { answer: Ok(_), .. } => Some("ok"),
-        CallOutcome::Ran { answer: Err(failure), .. } => Some(failure_code(failure).name()),
+        CallOutcome::Ran { answer: Err(failure), .. } => Some(failure_outcome(failure)),
         CallOutcome::Failed(problem) => Some(problem.code.name()),
     }
 }

@@ -145,7 +145,9 @@ pub fn is_version_error(outcome: &CallOutcome) -> Option<bool> {
         CallOutcome::Ran { answer: Ok(reply), .. } => {
             Some(reply.status >= SERVER_ERROR_STATUS_MIN || grpc_failed(reply))
         }
-        CallOutcome::Ran { answer: Err(failure), .. } => Some(matches!(failure, GuestFailure::Failed(_))),
+        CallOutcome::Ran { answer: Err(failure), .. } => {
+            Some(matches!(failure, GuestFailure::Failed(_)) && !failure.is_denial())
+        }
         CallOutcome::Failed(problem) => match problem.code {
             Code::GuestTrap | Code::GuestLimit | Code::GuestTimeout | Code::NoResponse | Code::Internal => {
                 Some(true)

@@ -31,6 +31,8 @@ use crate::problem::{Code, Problem};
 use crate::view::View;
 
 const AUTHORIZATION: &str = "authorization";
+/// An admin's call looks like a message from an internal workload, for which every SDK skips `authorize`.
+const ADMIN_SENDER: &str = "message .admin admin";
 
 impl ShardTask {
     /// Executes one call. `cluster` is the view from when the call started.
@@ -102,7 +104,7 @@ impl ShardTask {
         // Keep the guest's quota reservation until its writes are logged.
         let _reserved = Arc::clone(&view);
         match &input.kind {
-            CallKind::Call | CallKind::Socket(_) | CallKind::Query(_) => {
+            CallKind::Admin | CallKind::Call | CallKind::Socket(_) | CallKind::Query(_) => {
                 self.run_guest(cx, &request, view, idempotent).await
             }
             CallKind::Timer(command) => Box::pin(self.handle_timer(cx, command, view)).await,
@@ -151,6 +153,9 @@ impl ShardTask {
                 let socket = NewSocket { id: socket.socket, node: socket.node, method, caller };
                 guest_request.new_socket = Some(Box::new(socket));
             }
+        }
+        if let CallKind::Admin = cx.input.kind {
+            guest_request.headers.push((FROM_HEADER.to_owned(), ADMIN_SENDER.to_owned()));
         }
         let is_preflight = guest_request.purpose != InvocationKind::Call;
         let Some(GuestRun { warm, answer, writes }) = self.invoke(cx, warm, guest_request, view).await else {

@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use sha2::{Digest, Sha256};
+use sha2::Digest;
 use shardloom_api::location::CallCause;
+use shardloom_control::features;
 use shardloom_host::{Request, StateError, StateView, Write};
 use shardloom_objects::inbox::{self, IncomingMessage};
 use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, row};
@@ -26,6 +27,7 @@ use super::write::{CallChanges, SharedRowsChange};
 use super::{ShardTask, TaskContext};
 use crate::access::{self, AccessError, AuthorizedRun, Identity, Trigger};
 use crate::calls::lookup::shard_of;
+use crate::calls::message_ids;
 use crate::calls::shared_rows::WAITING_MAX;
 use crate::cluster::state::ShardWriteError;
 use crate::guests;
@@ -54,13 +56,16 @@ impl AuthorizedCall<'_> {
         self.enqueue(None, Box::new(new_messages), empty_reply()).await
     }
 
-    /// Stores a client's call as a message. The reply contains the message's ticket.
+    /// Stores a client's call as a message. The reply contains the message's ID.
     pub(super) async fn send(
         &self,
         request: &GuestRequest,
         idempotent: Option<IdempotentCall>,
     ) -> CallCompletion {
-        let ticket = derive_ticket(self.call.id);
+        let is_bound = !self.workload.spec.callers.is_default()
+            && self.services.cluster.view().format_level >= features::BOUND_MESSAGE_IDS;
+        let id = message_ids::derive(self.call.id, is_bound);
+        let ticket = message_ids::ticket(id, self.run.caller().as_deref());
         let message = InboxMessage {
             from: None,
             method: request.method.clone(),
@@ -71,7 +76,7 @@ impl AuthorizedCall<'_> {
         };
         let key = request.key.clone();
         let new_messages = move |_: &dyn StateView| Ok((vec![(key, message)], None));
-        let reply = GuestReply { body: format!("{ticket:016x}").into(), ..empty_reply() };
+        let reply = GuestReply { body: format!("{id:016x}").into(), ..empty_reply() };
         self.enqueue(idempotent, Box::new(new_messages), reply).await
     }
 
@@ -169,8 +174,17 @@ impl ShardTask {
             return cx.complete_aborted();
         };
         let stored_call = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
-        let Some((run, reason)) = self.classify_attempt(workload, stored_call, &guest_result, warm.as_ref())
-        else {
+        let is_denied = matches!(&guest_result, Ok(Err(failure)) if failure.is_denial())
+            && warm.as_ref().is_some_and(|warm| !warm.instance.saw_transient_error());
+        let classification = match message.ticket {
+            // As a dead letter, it would let any caller fill the quota.
+            Some(ticket) if is_denied => {
+                cx.handle.record_denied_message(ticket);
+                Some((RunOutcome::Done, None))
+            }
+            _ => self.classify_attempt(workload, stored_call, &guest_result, warm.as_ref()),
+        };
+        let Some((run, reason)) = classification else {
             return cx.complete(Ok(LogEffect::Unchanged), guest_result);
         };
         let mut is_reusable = run == RunOutcome::Done || writes.is_empty();
@@ -234,12 +248,6 @@ async fn all_keys_match_shard(context: &TaskContext, workload: &Workload, delive
         }
     }
     true
-}
-
-/// Derives the unguessable ticket with which a client requests its message's status.
-fn derive_ticket(request: u128) -> u64 {
-    let digest: [u8; 32] = Sha256::digest(request.to_be_bytes()).into();
-    digest.first_chunk().map_or(0, |first| u64::from_be_bytes(*first))
 }
 
 /// Builds the guest's request for a message.

@@ -81,6 +81,8 @@ impl CallContext<'_> {
                     }
                     ShardWriteError::DiskFull { .. } => (Code::DiskFull, Executed::RolledBack),
                     ShardWriteError::Busy(_) => (Code::Overloaded, Executed::RolledBack),
+                    ShardWriteError::Fenced if self.call.is_enqueue => (Code::Fenced, Executed::No),
+                    ShardWriteError::Fenced => (Code::Fenced, Executed::RolledBack),
                     ShardWriteError::Restoring => (Code::ShardUnavailable, Executed::No),
                     ShardWriteError::NoReceiver(_) => (Code::ShardFunctionFailed, Executed::RolledBack),
                     _ => (Code::Internal, Executed::RolledBack),

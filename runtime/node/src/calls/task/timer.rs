@@ -49,7 +49,7 @@ impl ShardTask {
         let complete_unchanged = |answer| cx.complete(Ok(LogEffect::Unchanged), Ok(answer));
         if command.act == TimerAction::Fire
             && command.name != RESTORING
-            && self.context.cluster.view().paused.contains(&cx.workload.name)
+            && self.context.cluster.view().is_paused_or_fenced(&cx.workload.name)
         {
             return CallCompletion::without_writes(
                 CallOutcome::NotRun,

@@ -72,8 +72,12 @@ impl WarmInstance {
         state: Arc<dyn StateView>,
     ) -> (WarmInstance, CallOutput) {
         let (instance, output) = self.instance.call_owned(request, deadline, state).await;
+        let may_have_changed_memory = |error: &CallError| match error {
+            CallError::Failure(failure) => !outcome::to_guest_failure(failure.clone()).precedes_method(),
+            _ => true,
+        };
         let is_outdated = self.is_resident
-            && (output.result.is_err()
+            && (output.result.as_ref().is_err_and(may_have_changed_memory)
                 || instance.has_discarded()
                 || erasure::requested_key(&output.writes).is_some());
         (WarmInstance { instance, is_outdated, ..self }, output)

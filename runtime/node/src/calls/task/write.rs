@@ -30,6 +30,7 @@ use crate::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
 use crate::calls::state_handles::StateHandle;
 use crate::cluster::state::{ShardWriteError, to_changes};
 use crate::guests;
+use crate::view::View;
 
 /// The changes of one call.
 #[derive(Default)]
@@ -192,6 +193,9 @@ impl CallContext<'_> {
         let workload = self.handle.namespace.to_string();
         let request = if reply.is_some() { self.call.id } else { 0 };
         let growth = self.handle.view.feed_and_staging_growth(&changes)?;
+        // Other batches only stage or clean up rows that no read returns.
+        let obeys_fence = reply.is_some() && self.call.query.is_none() && self.input.kind.obeys_fence();
+        let is_fenced = |view: &View| obeys_fence && view.fences.covers(&self.call.workload.name);
         let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
         let (view_changes, mut exclusive) = (self.services.cluster.changed(), None);
         loop {
@@ -201,15 +205,22 @@ impl CallContext<'_> {
             if self.call.is_deleted(&view) {
                 return Err(ShardWriteError::Deleted);
             }
+            if is_fenced(&view) {
+                return Err(ShardWriteError::Fenced);
+            }
             // Boxed because the slow path is rare.
             if !self.is_placement_stable(&view) && !Box::pin(self.check_placement(&view)).await? {
                 continue;
             }
             // If anything has changed, check again at the moment the write becomes visible. A deploy that
             // asks this node whether the workload has state then either sees the write, or is seen here.
-            let is_placed = || {
-                *view_changes.borrow() == change_count
-                    || self.has_same_placement(&view, &self.services.cluster.view())
+            // So does a fence that waits for this node's writes.
+            let is_allowed = || {
+                if *view_changes.borrow() == change_count {
+                    return true;
+                }
+                let now = self.services.cluster.view();
+                self.has_same_placement(&view, &now) && !is_fenced(&now)
             };
             // A query that is registered after this check reads after the batch.
             let must_wait = || {
@@ -217,7 +228,7 @@ impl CallContext<'_> {
                     && exclusive.is_none()
                     && self.services.object_locks.has_queries()
             };
-            let write_result = self.handle.state.write_when(&batch, &|_| is_placed() && !must_wait()).await;
+            let write_result = self.handle.state.write_when(&batch, &|_| is_allowed() && !must_wait()).await;
             match write_result {
                 Err(ShardWriteError::Conflict) if must_wait() => {
                     exclusive = Some(self.exclude_queries().await)

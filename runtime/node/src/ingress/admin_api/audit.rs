@@ -7,7 +7,7 @@ use shardloom_api::calendar;
 use shardloom_control::ControlOutcome;
 use shardloom_control::audit::AUDIT_ENTRIES_MAX;
 
-use crate::ingress::admin_request::AdminRequest;
+use crate::ingress::admin_request::{AdminRequest, redact_values};
 use crate::problem::Problem;
 use crate::server::NodeServer;
 
@@ -15,7 +15,17 @@ use crate::server::NodeServer;
 pub async fn audit(server: Arc<NodeServer>, request: AdminRequest<AuditQuery>) -> Result<Audit, Problem> {
     let AuditQuery { since, tail } = request.query;
     let (entries, dropped) = server.cluster.audit(since, tail.unwrap_or(AUDIT_ENTRIES_MAX));
-    Ok(Audit { entries: entries.into_iter().map(row).collect(), dropped })
+    let redact = |mut entry: AuditEntry| {
+        let action = request.redact_keys(&entry.what);
+        if action != entry.what {
+            // The error is about one object, and may contain its data.
+            entry.reason = entry.reason.map(|_| "(visible to admins)".to_owned());
+        } else if action.contains("weigher") {
+            redact_values(request.role, entry.reason.iter_mut());
+        }
+        AuditEntry { what: action, reason: entry.reason.map(|reason| request.redact_keys(&reason)), ..entry }
+    };
+    Ok(Audit { entries: entries.into_iter().map(row).map(redact).collect(), dropped })
 }
 
 fn row(entry: shardloom_control::AuditEntry) -> AuditEntry {

@@ -20,8 +20,8 @@ use crate::operate::backup::ShardReader;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
-/// Time for which messages are retained for a backup unless it renews. Longer than it takes to read one
-/// shard.
+/// Time for which messages are retained for a backup unless it renews. It covers an outage of the
+/// network between the client and the cluster.
 const RETENTION_MS: u64 = 15 * 60 * 1000;
 
 /// `GET /v1/admin/backup/names`
@@ -94,6 +94,7 @@ pub async fn read(
     let Some((reader, first)) = ShardReader::start(&server, parse_shard(&shard)?, known_etag).await? else {
         return Ok(StatusCode::NOT_MODIFIED.into_response());
     };
+    let etag = reader.etag.clone().map(|etag| [(header::ETAG, etag)]);
     let parts = stream::try_unfold(Some((reader, Some(first))), move |state| {
         let server = Arc::clone(&server);
         async move {
@@ -106,7 +107,7 @@ pub async fn read(
         }
     });
     let kind = [(header::CONTENT_TYPE, "application/octet-stream")];
-    Ok((kind, Body::from_stream(parts)).into_response())
+    Ok((kind, etag, Body::from_stream(parts)).into_response())
 }
 
 /// Parses a shard number from a path segment.

@@ -11,15 +11,16 @@ use axum::body::{Body, Bytes};
 use axum::extract::{RawQuery, State};
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
-use futures::stream;
+use futures::{StreamExt, stream};
 use shardloom_api::entry_time::Entry;
 use shardloom_api::events::{About, Event, EventQuery, GAP, LAST_EVENT_ID, Moved, Standing};
-use shardloom_control::{self as control, EventPage, MembershipState, ShardRange};
+use shardloom_control::{self as control, EventPage, MembershipState, ShardRange, TokenRole};
 use tokio::sync::{OwnedSemaphorePermit, watch};
 use tokio::time::{Instant, sleep_until};
 
 use super::status::{format_node_id as id, format_node_ids as ids};
-use crate::ingress::admin_request::parse_query;
+use crate::ingress::admin_request::{parse_query, redact_values};
+use crate::ingress::auth::{Authorized, CATCH_UP_TIMEOUT};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -36,6 +37,7 @@ struct ClusterEventStream {
     /// which implies that it has seen the earlier events.
     report_gaps: bool,
     follow: bool,
+    role: TokenRole,
     changed: watch::Receiver<u64>,
     heartbeat: Instant,
     _permit: OwnedSemaphorePermit,
@@ -45,6 +47,7 @@ struct ClusterEventStream {
 pub async fn events(
     State(server): State<Arc<NodeServer>>,
     RawQuery(raw_query): RawQuery,
+    Authorized(authorization): Authorized,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let EventQuery { since, follow } = parse_query(raw_query.as_deref().unwrap_or_default())?;
@@ -54,8 +57,15 @@ pub async fn events(
         let detail = "too many event streams are open on this node: try another node";
         return Err(Problem::new(Code::Overloaded, detail));
     };
+    // The client may have seen a node that is ahead of this one.
+    let view =
+        server.cluster.view_when(|view| Some(view.applied) >= since, Instant::now() + CATCH_UP_TIMEOUT).await;
+    // Otherwise its index is from another cluster, or from before this one went back to a disk snapshot.
+    let is_foreign = view.lease_live && since > Some(view.applied);
+    let gap = is_foreign.then(|| Ok(Bytes::from(format_gap(view.applied, since))));
     let state = ClusterEventStream {
-        last_index: since.unwrap_or(0),
+        last_index: if is_foreign { view.applied } else { since.unwrap_or(0) },
+        role: authorization.role(),
         report_gaps: since.is_some(),
         follow,
         changed: server.cluster.changed(),
@@ -68,7 +78,7 @@ pub async fn events(
         Some((Ok::<Bytes, Infallible>(Bytes::from(text)), state))
     });
     let head = [(header::CONTENT_TYPE, "text/event-stream"), (header::CACHE_CONTROL, "no-store")];
-    Ok((head, Body::from_stream(texts)).into_response())
+    Ok((head, Body::from_stream(stream::iter(gap).chain(texts))).into_response())
 }
 
 fn last_event_id(headers: &HeaderMap) -> Result<Option<u64>, Problem> {
@@ -106,26 +116,29 @@ impl ClusterEventStream {
         let EventPage { gap, events } = self.server.cluster.events(self.last_index, BATCH_SIZE);
         let mut text = String::new();
         if let Some(gap) = gap.filter(|_| self.report_gaps) {
-            let details = About { since: Some(self.last_index), ..About::default() };
-            text.push_str(&format_sse(&Event {
-                entry: Entry::new(gap, None),
-                kind: GAP.into(),
-                about: details,
-            }));
+            text.push_str(&format_gap(gap, Some(self.last_index)));
         }
         for (index, event) in &events {
+            let mut about = event_details(event);
+            if let control::Event::WeigherFailed { .. } = event {
+                redact_values(self.role, about.reason.iter_mut());
+            }
             let entry = Entry::new(*index, self.server.entry_time(*index));
-            text.push_str(&format_sse(&Event {
-                entry,
-                kind: event.name().into(),
-                about: event_details(event),
-            }));
+            text.push_str(&format_sse(&Event { entry, kind: event.name().into(), about }));
             self.last_index = *index;
         }
         self.last_index = self.last_index.max(gap.unwrap_or(0));
         self.report_gaps = true;
         (!text.is_empty()).then_some(text)
     }
+}
+
+fn format_gap(index: u64, since: Option<u64>) -> String {
+    format_sse(&Event {
+        entry: Entry::new(index, None),
+        kind: GAP.into(),
+        about: About { since, ..About::default() },
+    })
 }
 
 fn format_sse(event: &Event) -> String {

@@ -38,6 +38,8 @@ pub async fn readyz(State(server): State<Arc<NodeServer>>, request: Request) -> 
     let view = server.cluster.view_when(|view| view.lease_live, deadline).await;
     let reason = if shutting_down {
         "the node is shutting down"
+    } else if server.cluster.is_removed(view.this_node) {
+        "the node was removed from the cluster"
     } else if !view.lease_live {
         "the node has no lease"
     } else if view.epoch().0 == 0 {
@@ -58,6 +60,12 @@ pub async fn metrics(State(server): State<Arc<NodeServer>>) -> Response {
     let view = server.cluster.view();
     server.metrics.tolerance.observe(&tolerance::assess(&server.cluster, &view, view.lease_live).tolerance);
     server.metrics.moves.observe(server.cluster.total_progress());
+    server.metrics.last_backup.set((view.last_backup_unix_ms.unwrap_or(0) / 1_000).cast_signed());
+    server.metrics.certificate_expiry.set((server.certificate.unix_ms() / 1_000).cast_signed());
+    server
+        .metrics
+        .fenced_workloads
+        .set(view.workloads.keys().filter(|name| view.fences.covers(name)).count() as i64);
     let kind = "application/openmetrics-text; version=1.0.0; charset=utf-8";
     ([("content-type", kind)], server.metrics.to_text()).into_response()
 }

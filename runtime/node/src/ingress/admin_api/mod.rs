@@ -11,6 +11,7 @@ pub mod backup;
 pub mod certificates;
 pub mod components;
 pub mod events;
+pub mod fences;
 pub mod health;
 pub mod load;
 pub mod logs;

@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::operations::{
     Aborted, AdminOperation, Completed, OperationList, OperationState, OperationSummary, OperationType,
-    StartOperation,
+    StartOperation, StoredBackup,
 };
 use shardloom_control::TokenRole;
 use shardloom_control::admin_operations::{self as control, EndReason, OperationKind};
@@ -80,6 +81,22 @@ pub async fn start(
 /// `POST /v1/admin/operations/{id}/complete`
 pub async fn complete(server: Arc<NodeServer>, request: AdminRequest) -> Result<Completed, Problem> {
     let step = AdminStep::Complete { operation: parse_id(&request.parameter)? };
+    server.cluster.write_and_await_all_nodes(&request.authorization, step.into()).await?;
+    Ok(Completed {})
+}
+
+/// `POST /v1/admin/operations/{id}/commit`
+pub async fn commit(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), StoredBackup>,
+) -> Result<Completed, Problem> {
+    let operation = parse_id(&request.parameter)?;
+    let step = if server.cluster.view().format_level >= features::BACKUP_COMMITS {
+        let now = server.router.time.now().unwrap_or_else(now_unix_ms);
+        AdminStep::CommitBackup { operation, unix_ms: (!request.body.partial).then_some(now) }
+    } else {
+        AdminStep::Complete { operation }
+    };
     server.cluster.write_and_await_all_nodes(&request.authorization, step.into()).await?;
     Ok(Completed {})
 }

@@ -1,6 +1,8 @@
 //! Sends admin API requests to other nodes on behalf of a client, over HTTP and with the client's token. Each
-//! node makes its own authorization decision, and a browser only needs to reach one node.
+//! node makes its own authorization decision, and a browser only needs to reach one node. The requests travel
+//! over the peer link or, below format level 11, to the nodes' HTTP addresses.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use axum::extract::{FromRequestParts, Request};
@@ -16,14 +18,19 @@ use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shardloom_api::Endpoint;
+use shardloom_control::features;
+use shardloom_protocol::peer::PeerRequest;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::outbound::TrustStore;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
+use crate::calls::router::streams;
+use crate::cluster::ClusterClient;
 use crate::ingress::connection::ViaTls;
 use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
 use crate::view::View;
 
 /// Time allowed for another node to start its response. Short, because an operator is waiting.
@@ -34,8 +41,9 @@ const REPLY_BYTES_MAX: usize = 8 << 20;
 const LINE_BYTES_MAX: usize = 1 << 20;
 
 /// An HTTP client for other nodes' admin APIs that uses the original client's credentials.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub struct PeerApiClient {
+    cluster: Arc<ClusterClient>,
     authorization: HeaderValue,
     /// Whether the client connected over TLS, in which case the other nodes are expected to require it too.
     use_tls: bool,
@@ -43,11 +51,15 @@ pub struct PeerApiClient {
 
 impl PeerApiClient {
     /// Creates a client with the request's credentials. Fails if the request has no token.
-    pub fn from_parts(parts: &Parts) -> Result<PeerApiClient, Problem> {
+    pub fn from_parts(parts: &Parts, server: &NodeServer) -> Result<PeerApiClient, Problem> {
         let authorization = parts.headers.get(header::AUTHORIZATION).cloned();
         let missing_token = || Problem::new(Code::Unauthenticated, "no token was provided");
         let use_tls = parts.extensions.get::<ViaTls>().is_some();
-        Ok(PeerApiClient { authorization: authorization.ok_or_else(missing_token)?, use_tls })
+        Ok(PeerApiClient {
+            cluster: Arc::clone(&server.cluster),
+            authorization: authorization.ok_or_else(missing_token)?,
+            use_tls,
+        })
     }
 
     /// Calls an endpoint on `node` and parses the response. Errors are human-readable messages.
@@ -81,18 +93,26 @@ impl PeerApiClient {
     async fn send_get(&self, view: &View, node: NodeId, target: &str) -> Result<PeerResponse, String> {
         let address =
             view.members.get(&node).map(|member| &*member.http).ok_or("the node is not a member")?;
-        if view.members.get(&view.this_node).is_some_and(|own_addresses| *own_addresses.http == *address) {
-            return Err(format!(
-                "the node has the same HTTP address as this node ({address}): give each node its own --http"
-            ));
-        }
-        let stream = TcpStream::connect(address).await.map_err(|error| format!("{address}: {error}"))?;
         let request = Request::get(target)
             .header(header::HOST, address)
             .header(header::AUTHORIZATION, &self.authorization)
             .header(header::CONNECTION, "close")
             .body(Empty::new())
             .map_err(|error| error.to_string())?;
+        if view.format_level >= features::API_TUNNELS {
+            let tunnel = self.cluster.tunnel(node, Instant::now() + RESPONSE_TIMEOUT).await;
+            let mut tunnel = tunnel.map_err(|error| error.to_string())?;
+            streams::write_request(&mut tunnel, &PeerRequest::AdminApi)
+                .await
+                .map_err(|error| error.to_string())?;
+            return send_request(tunnel, request).await;
+        }
+        if view.members.get(&view.this_node).is_some_and(|own_addresses| *own_addresses.http == *address) {
+            return Err(format!(
+                "the node has the same HTTP address as this node ({address}): give each node its own --http"
+            ));
+        }
+        let stream = TcpStream::connect(address).await.map_err(|error| format!("{address}: {error}"))?;
         if !self.use_tls {
             return send_request(stream, request).await;
         }
@@ -163,10 +183,13 @@ impl ResponseLines {
     }
 }
 
-impl<S: Send + Sync> FromRequestParts<S> for PeerApiClient {
+impl FromRequestParts<Arc<NodeServer>> for PeerApiClient {
     type Rejection = Problem;
 
-    async fn from_request_parts(parts: &mut Parts, _state: &S) -> Result<PeerApiClient, Problem> {
-        PeerApiClient::from_parts(parts)
+    async fn from_request_parts(
+        parts: &mut Parts,
+        server: &Arc<NodeServer>,
+    ) -> Result<PeerApiClient, Problem> {
+        PeerApiClient::from_parts(parts, server)
     }
 }

@@ -12,6 +12,7 @@ use shardloom_api::tolerance::{FaultTolerance, removal_warning};
 use shardloom_cluster::clock;
 use shardloom_cluster::control_log::builds::MemberBuild;
 use shardloom_cluster::leadership::inputs::MovesSummary;
+use shardloom_control::TokenRole;
 use shardloom_host::ShardLoad;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::protocol::leader::{MoveStatus, MoveStep};
@@ -20,7 +21,7 @@ use shardloom_sharding::route::HandoverStatus;
 use super::operations::summarize;
 use super::{certificates, plans};
 use crate::cluster::{builds, tolerance};
-use crate::ingress::admin_request::AdminRequest;
+use crate::ingress::admin_request::{AdminRequest, redact_values};
 use crate::objects::{messages, timers};
 use crate::operate::backup::restore;
 use crate::operate::operations;
@@ -72,14 +73,17 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         skew::collect_warnings(&server, &view),
         DamagedReplicas::collect(&server, &view)
     );
-    let alarms = component_warnings.into_iter().chain(weigher_alarm(&view)).chain(restore::warning(&view));
+    let alarms = component_warnings
+        .into_iter()
+        .chain(weigher_alarm(&view, request.role))
+        .chain(restore::warning(&view));
     let alarms = alarms
         .chain(operations::warnings(&view))
         .chain(functions)
         .chain(replication_warnings)
         .chain(clocks)
         .chain(timers)
-        .chain(messages)
+        .chain(messages.iter().map(|warning| request.redact_keys(warning)))
         .chain(state_limit_warnings)
         .chain(skew_warnings)
         .chain(store_limits::warnings(view.this_node, &server.cluster.figures()))
@@ -122,14 +126,17 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         workloads: view.workloads.len(),
         canaries: view.workloads.values().filter_map(|workload| canary_row(&server, workload)).collect(),
         operations: view.operations.running().map(summarize).collect(),
+        fences: (&view.fences).into(),
+        last_backup_unix_ms: view.last_backup_unix_ms,
         remedies: remedies::extract(&warnings),
         warnings,
     })
 }
 
-fn weigher_alarm(view: &View) -> Option<String> {
+fn weigher_alarm(view: &View, role: TokenRole) -> Option<String> {
     let weigher = view.weigher.as_ref()?;
-    let reason = remedies::sanitize(weigher.alarm.as_deref()?);
+    let mut reason = remedies::sanitize(weigher.alarm.as_deref()?);
+    redact_values(role, std::iter::once(&mut reason));
     Some(format!(
         "the weigher {} failed, so the previous weights remain in use: {reason}. It is retried every 30 \
          seconds. Test it with `shardloom weigher run --dry-run`, replace it with `shardloom weigher set`, \

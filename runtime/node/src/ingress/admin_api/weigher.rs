@@ -41,7 +41,8 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<api:
         to_api_fields(weigher.map(|weigher| WeigherChoice::from_digest(weigher.component)));
     let last_run = weigher.and_then(|weigher| weigher.last_run);
     let mut config = weigher.map(|weigher| weigher.config.clone()).unwrap_or_default();
-    redact_values(request.role, config.values_mut());
+    let mut alarm = weigher.and_then(|weigher| weigher.alarm.clone());
+    redact_values(request.role, config.values_mut().chain(&mut alarm));
     Ok(api::Weigher {
         component,
         built_in,
@@ -49,7 +50,7 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<api:
         weights_set: view.weights.is_some(),
         weights: view.weights.as_ref().map(|weights| to_api_weights(weigh::summarize(weights))),
         last_run: last_run.map(|index| Entry::new(index, server.entry_time(index))),
-        alarm: weigher.and_then(|weigher| weigher.alarm.clone()),
+        alarm,
     })
 }
 

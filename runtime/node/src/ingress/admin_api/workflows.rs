@@ -1,8 +1,10 @@
-//! The endpoints that list and show workflow runs.
+//! The endpoints that list, show and change workflow runs.
 
 use std::sync::Arc;
 
-use shardloom_api::workflows::{WorkflowDetails, WorkflowListQuery, WorkflowQuery, WorkflowRuns};
+use shardloom_api::workflows::{
+    WorkflowChange, WorkflowChanged, WorkflowDetails, WorkflowListQuery, WorkflowQuery, WorkflowRuns,
+};
 
 use super::workloads::audit_read;
 use crate::ingress::admin_request::AdminRequest;
@@ -28,4 +30,12 @@ pub async fn show(
         audit_read(&server, &request.authorization, "read", &request.parameter, &request.query.key).await;
     }
     Ok(details)
+}
+
+/// `POST /v1/workloads/{name}/workflow`
+pub async fn change(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), WorkflowChange>,
+) -> Result<WorkflowChanged, Problem> {
+    workflows::change(&server, &request.authorization, &request.parameter, request.body).await
 }

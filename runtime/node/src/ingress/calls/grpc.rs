@@ -51,7 +51,7 @@ impl GrpcStatus {
         match problem.code {
             Code::DeadlineExceeded | Code::GuestTimeout => GrpcStatus::DeadlineExceeded,
             _ if problem.executed == Executed::Unknown => GrpcStatus::Unknown,
-            _ if problem.is_retryable() => GrpcStatus::Unavailable,
+            _ if problem.is_retryable() && problem.executed == Executed::No => GrpcStatus::Unavailable,
             code if code.is_transient() => GrpcStatus::Aborted,
             Code::Invalid | Code::BadRequest | Code::KeyReused => GrpcStatus::InvalidArgument,
             Code::NotFound => GrpcStatus::NotFound,
@@ -110,6 +110,17 @@ fn message(problem: &Problem) -> String {
 /// Returns whether these response headers form a Trailers-Only response, which ends the call.
 pub(crate) fn is_trailers_only(headers: &[(String, String)]) -> bool {
     headers.iter().any(|(name, _)| name == STATUS)
+}
+
+/// Returns the trailers that end a stream whose component did not finish it, if the request is native gRPC. A
+/// reset would not tell the client why.
+pub(crate) fn unfinished_trailers(request: &HeaderMap) -> Option<HeaderMap> {
+    content_type(request).filter(|kind| !kind.as_bytes()[CONTENT_TYPE.len()..].starts_with(b"-web"))?;
+    let message = "the component failed, or the stream had no message for timings.body_idle_ms";
+    let mut trailers = HeaderMap::new();
+    trailers.insert(STATUS, HeaderValue::from(GrpcStatus::Aborted as u16));
+    trailers.insert("grpc-message", HeaderValue::from_static(message));
+    Some(trailers)
 }
 
 /// Parses `grpc-timeout`. Returns `None` if it is missing or malformed.

@@ -22,6 +22,7 @@ use tokio::time::Instant;
 use super::web::key;
 use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond};
 use crate::access::{RunRequest, Trigger, check_access};
+use crate::calls::message_ids;
 use crate::calls::request::CallKind;
 use crate::cluster::builds;
 use crate::ingress::admin_request::{AdminRequest, parse_query};
@@ -115,11 +116,13 @@ async fn lookup_status(
             "cannot authorize the request because this node has no lease: retry, or use another node",
         ));
     }
+    let mut caller = None;
     if let Some(deployed) = view.workloads.get(&workload) {
         // Only callers that could have sent the message may read its reply.
         let version = server.router.version_for(&view, deployed, &key).await?;
         let identity = server.admission.identify(&version, bearer(request_headers)).await?;
-        check_access(&identity, RunRequest::new(version, Trigger::MessageStatus, ""), &view.access)?;
+        caller = check_access(&identity, RunRequest::new(version, Trigger::MessageStatus, ""), &view.access)?
+            .caller();
     }
     // Its record may have expired after it was executed.
     let unknown = || {
@@ -127,8 +130,9 @@ async fn lookup_status(
         Problem::new(Code::NotFound, detail).executed(Executed::Unknown)
     };
     let message_id = u64::from_str_radix(id, 16).map_err(|_| unknown())?;
+    let ticket = message_ids::ticket(message_id, caller.as_deref());
     let deadline = Instant::now() + Duration::from_millis(wait_ms.min(server.timings.call_max_ms));
-    Ok(match sent::wait_for_status(server, &workload, &key, message_id, deadline).await? {
+    Ok(match sent::wait_for_status(server, &workload, &key, ticket, deadline).await? {
         SentStatus::Waits(_) if view.paused.contains(&workload) => {
             let reason = format!("delivery is paused; run `shardloom resume {workload}` to resume it\n");
             (StatusCode::ACCEPTED, reason).into_response()

@@ -41,7 +41,7 @@ use crate::admission::KeyPermit;
 use crate::calls::idempotency;
 use crate::calls::in_flight::{InFlightLimiter, InFlightPermit};
 use crate::calls::lookup::not_deployed;
-use crate::calls::outcome::{CallResponse, failure_code, failure_problem};
+use crate::calls::outcome::{CallResponse, failure_outcome, failure_problem};
 use crate::calls::records::current_interval;
 use crate::calls::records::version_counts::SERVER_ERROR_STATUS_MIN;
 use crate::calls::request::{CallKind, CallRequest};
@@ -478,7 +478,7 @@ fn outcome_label(result: &Result<CallResponse, Problem>) -> &'static str {
     match result {
         Ok(CallResponse { result: Ok(reply), .. }) if reply.status >= SERVER_ERROR_STATUS_MIN => STATUS_5XX,
         Ok(CallResponse { result: Ok(_), .. }) => "ok",
-        Ok(CallResponse { result: Err(failure), .. }) => failure_code(failure).name(),
+        Ok(CallResponse { result: Err(failure), .. }) => failure_outcome(failure),
         Err(problem) => problem.code.name(),
     }
 }

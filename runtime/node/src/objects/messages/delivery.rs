@@ -174,6 +174,7 @@ async fn send(
         response = server.router.call(&channel.to, None, call_request) => response,
     };
     let response = response.map_err(|problem| match problem.code {
+        Code::Fenced => BlockReason::Fenced,
         Code::Overloaded | Code::DiskFull => BlockReason::Full(problem.detail),
         _ => BlockReason::NotServed(problem.detail),
     })?;

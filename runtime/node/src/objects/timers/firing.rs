@@ -123,7 +123,7 @@ impl TimerDriver<'_> {
         self.server.router.follow_up.timer_queue.dead_letters.retain(is_own);
         self.workloads.retain(|workload, _| view.workloads.contains_key(workload));
         for workload in view.workloads.keys() {
-            let is_paused = view.paused.contains(workload);
+            let is_paused = view.is_paused_or_fenced(workload);
             match self.workloads.insert(workload.clone(), is_paused) {
                 None => self.locations(workload).for_each(|location| self.open(location)),
                 Some(true) if !is_paused => self.schedule_full_scan(workload),
@@ -214,7 +214,7 @@ impl TimerDriver<'_> {
             tracing::warn!(shard = %location.shard, workload = &*location.workload, %error, "failed to read \
                 timers");
         }
-        let may_run = !view.paused.contains(&*location.workload) && !view.is_local_disk_full();
+        let may_run = !view.is_paused_or_fenced(&location.workload) && !view.is_local_disk_full();
         let page = page.ok().filter(|page| may_run || page.firing.is_empty());
         if page.is_none() {
             self.fire_restore_timer(location, &rows);

@@ -16,7 +16,7 @@ pub(crate) mod restored_rows;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shardloom_api::backup::shard_etag;
+use shardloom_control::features;
 use shardloom_objects::feed::is_feed_row;
 use shardloom_protocol::peer::rpc::{self, Rpc};
 use shardloom_protocol::peer::{ReadShard, ShardPart, TransferError};
@@ -117,6 +117,7 @@ async fn start_read(server: &NodeServer, shard: ShardId) -> Result<(BackupRead, 
     if !permit.may_reply() {
         return Err(TransferError::NotServed);
     }
+    server.content_tags.record(shard, frozen.tail());
     let mut encoder = ShardFileEncoder::default();
     let header = encoder.header(&ShardFileHeader { shard, tail: frozen.tail() });
     let next = (1, Bytes::new());
@@ -128,6 +129,8 @@ async fn start_read(server: &NodeServer, shard: ShardId) -> Result<(BackupRead, 
 pub struct ShardReader {
     owner: NodeId,
     request: ReadShard,
+    /// Identifies the contents that are being read.
+    pub etag: Option<String>,
 }
 
 impl ShardReader {
@@ -141,9 +144,10 @@ impl ShardReader {
         let owner = owner(server, shard)?;
         let transfer = getrandom::u64();
         let transfer = transfer.map_err(|error| Problem::new(Code::Internal, error.to_string()))?;
-        let mut reader = ShardReader { owner, request: ReadShard { shard, transfer, part: 0 } };
+        let mut reader = ShardReader { owner, request: ReadShard { shard, transfer, part: 0 }, etag: None };
         let first = reader.next(server).await?;
-        if known_etag.is_some() && known_etag == etag_of(&first).as_deref() {
+        reader.etag = etag_of(server, owner, &first).await;
+        if known_etag.is_some() && known_etag == reader.etag.as_deref() {
             reader.cancel(server).await;
             return Ok(None);
         }
@@ -173,14 +177,22 @@ impl ShardReader {
     }
 }
 
-/// Returns the entity tag of a shard from its first part.
-fn etag_of(first: &ShardPart) -> Option<String> {
+/// Returns the entity tag for a shard's first part. Without a tag, the next backup reads the shard again.
+async fn etag_of(server: &NodeServer, owner: NodeId, first: &ShardPart) -> Option<String> {
     let mut decoder = ShardFileDecoder::default();
     decoder.feed(&first.bytes);
-    match decoder.next_part() {
-        Ok(Some(ShardFilePart::Header(header))) => Some(shard_etag(header.tail)),
-        _ => None,
-    }
+    let Ok(Some(ShardFilePart::Header(ShardFileHeader { shard, tail }))) = decoder.next_part() else {
+        return None;
+    };
+    let view = server.cluster.view();
+    let tag = if owner == view.this_node {
+        server.content_tags.get(shard, tail)
+    } else if view.format_level >= features::BACKUP_COMMITS {
+        send_to_owner(server, owner, rpc::ContentTag { shard, tail }).await.ok()?
+    } else {
+        None
+    };
+    Some(format!("\"{}-{}-{:016x}\"", tail.stamp.0, tail.position.0, tag?))
 }
 
 /// Returns a shard's owner according to this node's view.

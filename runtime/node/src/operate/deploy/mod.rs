@@ -152,6 +152,9 @@ pub async fn deploy(
     labels::check_satisfiable(&view, name, &labels)?;
     let base = current.map_or(0, |current| current.activation);
     let ValidationReport { confirmed_by, mut notes } = validate_until(server, name, &spec, deadline).await?;
+    if view.fences.covers(name) {
+        notes.push(format!("{name} is fenced, so its writes fail: see `shardloom status`"));
+    }
     // Validation reports a missing component better. This is for one that has arrived since.
     component.map_err(|error| Problem::new(Code::DeployConflict, format!("{error}: deploy again")))?;
     if let (FunctionChoice::Inherited, Some(digest)) = (function, spec.shard_function) {

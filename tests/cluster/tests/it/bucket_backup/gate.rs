@@ -1,14 +1,14 @@
 //! A proxy that holds a backup at a known point: just before it writes its index.
 
-use std::io::{self, Read, Write};
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use shardloom_harness::until;
+
+use super::proxy::{self, Verdict};
 
 const TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -27,16 +27,17 @@ pub(super) struct Gate {
 impl Gate {
     /// Forwards connections to `server`, and holds the requests that start with `request_line`.
     pub(super) fn start(server: SocketAddr, request_line: String) -> Result<Gate> {
-        let listener = TcpListener::bind("127.0.0.1:0")?;
-        let gate = Gate { endpoint: format!("http://{}", listener.local_addr()?), state: Arc::default() };
-        let state = Arc::clone(&gate.state);
-        thread::spawn(move || {
-            for client in listener.incoming().flatten() {
-                let (state, request_line) = (Arc::clone(&state), request_line.clone());
-                thread::spawn(move || forward(client, server, &request_line, &state));
+        let state = Arc::<GateState>::default();
+        let shared = Arc::clone(&state);
+        let endpoint = proxy::start(server, move |line| {
+            if line.starts_with(&request_line) {
+                shared.is_reached.store(true, Ordering::SeqCst);
+                until("the gate to open", TIMEOUT * 10, || is_set(&shared.is_open))
+                    .expect("the test has ended by then");
             }
-        });
-        Ok(gate)
+            Verdict::Forward
+        })?;
+        Ok(Gate { endpoint, state })
     }
 
     pub(super) fn wait_until_reached(&self) -> Result<()> {
@@ -51,23 +52,4 @@ impl Gate {
 fn is_set(flag: &AtomicBool) -> Result<()> {
     ensure!(flag.load(Ordering::SeqCst), "not yet");
     Ok(())
-}
-
-fn forward(mut client: TcpStream, server: SocketAddr, request_line: &str, state: &GateState) -> Result<()> {
-    let mut upstream = TcpStream::connect(server)?;
-    let (mut responses, mut to_client) = (upstream.try_clone()?, client.try_clone()?);
-    thread::spawn(move || {
-        let _ = io::copy(&mut responses, &mut to_client);
-        to_client.shutdown(Shutdown::Both)
-    });
-    // The client waits for each response, so a request always starts a new read.
-    let mut buffer = vec![0; 64 << 10];
-    while let count @ 1.. = client.read(&mut buffer)? {
-        if buffer[..count].starts_with(request_line.as_bytes()) {
-            state.is_reached.store(true, Ordering::SeqCst);
-            until("the gate to open", TIMEOUT * 10, || is_set(&state.is_open))?;
-        }
-        upstream.write_all(&buffer[..count])?;
-    }
-    Ok(upstream.shutdown(Shutdown::Both)?)
 }

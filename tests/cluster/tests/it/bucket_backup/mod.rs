@@ -1,6 +1,8 @@
 //! Backs up to a real S3 server, and restores from it.
 
+mod faults;
 mod gate;
+mod proxy;
 
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -138,7 +140,11 @@ fn incremental_backup_restores_at_every_scope() -> Result<()> {
             remaining == [emptied["id"].clone(), foreign["id"].clone()],
             "each cluster keeps one: {remaining:?}"
         );
-        operator.fails(&["restore", URL, "--workload", "missing"], "several clusters have backups")?;
+        operator.fails(&["restore", URL], "several clusters have backups")?;
+        ensure!(location(&operator.run(&["restore", URL, "--workload", "kv"])?)? == location(&emptied)?);
+        ensure!(
+            operator.run(&["backups", "verify", URL])?["backups"][0]["directory"] == emptied["directory"]
+        );
         let pruned = operator.run(&["backups", "prune", URL, "--keep", "1", "--all-clusters"])?;
         ensure!(pruned["deleted"] == json!([emptied["id"]]), "{pruned}");
         Ok(())

@@ -60,7 +60,7 @@ pub(super) fn imports_files_of_sqlite3(cluster: &Cluster) -> Result<()> {
     fs::write(path("script"), SCHEMA)?;
     fs::write(path("wal-wal"), "frames")?;
     for (name, cause) in [
-        ("small-pages", "do not have 4 KiB"),
+        ("small-pages", "is not 4 KiB"),
         ("utf-16", "UTF-16"),
         ("truncated", "it is truncated"),
         ("script", "not an SQLite database"),

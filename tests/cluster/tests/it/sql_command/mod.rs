@@ -3,6 +3,7 @@
 mod export;
 mod history;
 mod import;
+mod mistakes;
 
 use std::io::Write;
 use std::process::Stdio;

@@ -5,10 +5,11 @@ use std::io::{self, Write};
 
 use anyhow::{Context, ensure};
 use sha2::{Digest as _, Sha256};
-use shardloom_api::backup::{SHARD, shard_etag};
+use shardloom_api::backup::SHARD;
+use shardloom_backup::bucket::scratch;
+use shardloom_backup::bucket::upload::ShardDownload;
 use shardloom_backup::dir::ShardReader;
 use shardloom_protocol::shard_file::{ShardFileHeader, StateRow};
-use shardloom_sharding::ids::Tail;
 use ureq::http::StatusCode;
 
 use crate::client::{Client, ClientError, OutgoingRequest};
@@ -87,15 +88,19 @@ pub(crate) fn read(
     Ok((header, contents))
 }
 
-/// Downloads a shard's state to `output`. Returns `None` without downloading it if the shard's log still ends
-/// at `known_tail`.
+/// Downloads a shard's state to a temporary file. Returns `None` if the shard still has the tag `known_etag`.
 pub(crate) fn download_if_changed(
     client: &Client,
     shard: u32,
-    known_tail: Option<Tail>,
-    output: &mut impl Write,
-) -> anyhow::Result<Option<ShardFileHeader>> {
-    read_changed_rows(client, shard, known_tail, output, |_| Ok(()))
+    known_etag: Option<&str>,
+) -> anyhow::Result<Option<ShardDownload>> {
+    let mut file = tempfile::tempfile().with_context(scratch::write_error)?;
+    match read_changed_rows(client, shard, known_etag, &mut file, |_| Ok(())) {
+        Err(error) if matches!(error.downcast_ref(), Some(ClientError::Write(_))) => {
+            Err(error.context(scratch::write_error()))
+        }
+        result => Ok(result?.map(|(_, etag)| ShardDownload { file, etag })),
+    }
 }
 
 fn read_rows(
@@ -104,25 +109,27 @@ fn read_rows(
     output: &mut impl Write,
     on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
 ) -> anyhow::Result<ShardFileHeader> {
-    read_changed_rows(client, shard, None, output, on_row)?.context("the node sent no data")
+    Ok(read_changed_rows(client, shard, None, output, on_row)?.context("the node sent no data")?.0)
 }
 
+/// Returns the header and the entity tag of a shard that has changed.
 fn read_changed_rows(
     client: &Client,
     shard: u32,
-    known_tail: Option<Tail>,
+    known_etag: Option<&str>,
     output: &mut impl Write,
     on_row: impl FnMut(StateRow) -> anyhow::Result<()>,
-) -> anyhow::Result<Option<ShardFileHeader>> {
+) -> anyhow::Result<Option<(ShardFileHeader, Option<String>)>> {
     let mut writer =
         ParsingWriter { into: output, reader: ShardReader::default(), on_row, parse_error: None };
     let mut request = OutgoingRequest::for_endpoint(&SHARD, &shard.to_string(), &());
-    if let Some(tail) = known_tail {
-        request = request.header("if-none-match", shard_etag(tail));
+    if let Some(etag) = known_etag {
+        request = request.header("if-none-match", etag);
     }
-    let download_result = client.stream_with_status(request, PART_IDLE_TIMEOUT, &mut writer);
+    let download_result = client.stream_with_head(request, PART_IDLE_TIMEOUT, &mut writer);
     writer.parse_error.map_or(Ok(()), Err)?;
-    if download_result? == StatusCode::NOT_MODIFIED {
+    let (status, headers) = download_result?;
+    if status == StatusCode::NOT_MODIFIED {
         return Ok(None);
     }
     // A truncated body is treated like a missing response.
@@ -130,7 +137,8 @@ fn read_changed_rows(
         |error: anyhow::Error| ClientError::Lost { server: "the node".into(), reason: error.to_string() };
     let (header, _) = writer.reader.finish().map_err(lost_error)?;
     ensure!(header.shard.0 == shard, "requested shard {shard}, but the node sent {}", header.shard);
-    Ok(Some(header))
+    let etag = headers.get("etag").and_then(|etag| etag.to_str().ok());
+    Ok(Some((header, etag.map(str::to_owned))))
 }
 
 /// A writer that parses a shard's state as it passes through.

@@ -3,16 +3,16 @@
 use std::io::Write;
 use std::path::PathBuf;
 
-use anyhow::Context;
-use shardloom_backup::bucket::scratch;
 use shardloom_backup::bucket::upload::{BackupMode, BucketUpload};
 use shardloom_backup::dir::BackupDir;
 use shardloom_backup::manifest::{BackupManifest, FileEntry, ShardEntry};
 use shardloom_backup::sent_messages;
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader};
+use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
 
 use super::contents;
-use crate::client::{Client, ClientError};
+use crate::client::Client;
 use crate::shard_work::with_retry;
 
 /// The option that an operation records for [`BackupMode::Full`].
@@ -39,6 +39,9 @@ pub(crate) trait BackupTarget: Sync {
 
     fn save_shard(&self, client: &Client, shard: u32) -> anyhow::Result<ShardEntry>;
 
+    /// Saves a file without rows in place of an unavailable shard.
+    fn save_empty_shard(&self, shard: u32) -> anyhow::Result<ShardEntry>;
+
     /// Removes the senders' copies of messages that their receivers in this backup have accepted.
     fn remove_delivered(&self, shards: Vec<ShardEntry>) -> anyhow::Result<Vec<ShardEntry>>;
 
@@ -58,7 +61,13 @@ impl BackupTarget for BackupDir {
             self.write(BackupDir::shard_file(shard), |file| contents::read(client, shard, file))
         })?;
         let (stamp, position) = (header.tail.stamp.0, header.tail.position.0);
-        Ok(ShardEntry { shard, file, rows: contents.rows, stamp, position })
+        Ok(ShardEntry { shard, file, rows: contents.rows, stamp, position, etag: None })
+    }
+
+    fn save_empty_shard(&self, shard: u32) -> anyhow::Result<ShardEntry> {
+        let (file, ()) =
+            self.write(BackupDir::shard_file(shard), |file| Ok(file.write_all(&empty_shard_file(shard))?))?;
+        Ok(ShardEntry { shard, file, rows: 0, stamp: 0, position: 0, etag: None })
     }
 
     fn remove_delivered(&self, shards: Vec<ShardEntry>) -> anyhow::Result<Vec<ShardEntry>> {
@@ -93,17 +102,13 @@ impl BackupTarget for BucketUpload<'_> {
 
     fn save_shard(&self, client: &Client, shard: u32) -> anyhow::Result<ShardEntry> {
         // The shard goes through a file, because the node aborts a read that waits for a slow bucket.
-        BucketUpload::save_shard(self, shard, |known_tail| {
-            with_retry(&format!("shard {shard}"), || {
-                let mut file = tempfile::tempfile().with_context(scratch::write_error)?;
-                match contents::download_if_changed(client, shard, known_tail, &mut file) {
-                    Err(error) if matches!(error.downcast_ref(), Some(ClientError::Write(_))) => {
-                        Err(error.context(scratch::write_error()))
-                    }
-                    header => Ok(header?.map(|_| file)),
-                }
-            })
+        BucketUpload::save_shard(self, shard, |known_etag| {
+            with_retry(&format!("shard {shard}"), || contents::download_if_changed(client, shard, known_etag))
         })
+    }
+
+    fn save_empty_shard(&self, shard: u32) -> anyhow::Result<ShardEntry> {
+        self.store_shard(shard, &empty_shard_file(shard)[..])
     }
 
     fn remove_delivered(&self, shards: Vec<ShardEntry>) -> anyhow::Result<Vec<ShardEntry>> {
@@ -117,4 +122,10 @@ impl BackupTarget for BucketUpload<'_> {
     fn finish(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
         BucketUpload::finish(self, manifest)
     }
+}
+
+fn empty_shard_file(shard: u32) -> Vec<u8> {
+    let mut encoder = ShardFileEncoder::default();
+    let tail = Tail { stamp: Epoch(0), position: Position(0) };
+    [encoder.header(&ShardFileHeader { shard: ShardId(shard), tail }), encoder.finish()].concat()
 }

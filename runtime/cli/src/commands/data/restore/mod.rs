@@ -19,14 +19,15 @@ use clap::Args;
 use serde_json::json;
 use shardloom_api::calendar;
 use shardloom_api::operations::OperationList;
-use shardloom_protocol::admission::AuthMode;
+use shardloom_api::status::{STATUS, Status};
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::StateScope;
 
+use super::backup::describe_partial;
 use crate::client::Client;
 use crate::global::Global;
-use crate::prompt::{self, PromptMode};
-use crate::{operation_client, output};
+use crate::prompt::PromptMode;
+use crate::{access_changes, operation_client, output};
 use full::{RestoreJob, abort};
 use reshard::FunctionOverride;
 use saved_object::SavedObject;
@@ -79,7 +80,7 @@ pub struct Restore {
     /// of the workload.
     #[arg(long, value_name = "WORKLOAD=FILE", conflicts_with = "key")]
     shard_function: Vec<FunctionOverride>,
-    /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
+    /// Do not prompt for confirmation. Outside a terminal, the command prints a warning and proceeds.
     #[arg(long, short)]
     yes: bool,
     /// Restore state without deploying workloads.
@@ -88,6 +89,9 @@ pub struct Restore {
     /// `--require-label`. With `--workload`, the deployed version is kept.
     #[arg(long)]
     no_deploy: bool,
+    /// Accept a backup that lacks shards. The restored workloads have no state on those shards.
+    #[arg(long)]
+    allow_partial: bool,
     /// Abort an interrupted restore, delete the data it restored, and release its locks.
     #[arg(long = "abort", alias = "give-up", conflicts_with_all = ["directory", "no_deploy", "workload", "shard_function"])]
     give_up: bool,
@@ -111,7 +115,15 @@ impl Restore {
         };
         let mut options = Vec::from_iter(self.no_deploy.then(|| "--no-deploy".to_owned()));
         options.extend(self.shard_function.iter().map(FunctionOverride::to_option));
-        let mut backup = VerifiedBackup::open(path)?;
+        options.extend(self.allow_partial.then(|| "--allow-partial".to_owned()));
+        // A whole restore goes into a new cluster, whose own scheduled backups are empty.
+        let cluster = client.read(&STATUS)?.value.cluster_id;
+        let mut backup = VerifiedBackup::open(path, (!self.workload.is_empty()).then_some(&cluster))?;
+        ensure!(
+            !backup.manifest.is_partial() || self.allow_partial,
+            "the backup is {}; nothing was changed. To restore it without their state, add --allow-partial",
+            describe_partial(&backup.manifest.missing_shards)
+        );
         if backup.location != *path {
             output::print_stderr(format!("shardloom: using the backup {}", backup.location.display()));
         }
@@ -165,6 +177,7 @@ impl Restore {
         self.confirm(
             &format!("The values, timers, messages and idempotency records of {key:?} in {workload}"),
             backup,
+            &client.read(&STATUS)?.value,
         )?;
         object::replace(client, &saved)
             .with_context(|| format!("cannot restore object {key:?} of {workload}"))?;
@@ -190,7 +203,7 @@ impl Restore {
                  name the restored function, or none"
             ));
         }
-        self.confirm(&format!("The state{versions} of {name_list}"), backup)?;
+        self.confirm(&format!("The state{versions} of {name_list}"), backup, &client.read(&STATUS)?.value)?;
         let rows = partial::restore(client, backup, &names, invocation)?;
         let follow_up = backup.follow_up(client, &names);
         let reply = json!({
@@ -209,16 +222,32 @@ impl Restore {
         })
     }
 
-    /// Asks for confirmation before `target` is replaced.
-    fn confirm(&self, target: &str, backup: &VerifiedBackup) -> anyhow::Result<()> {
-        if PromptMode::detect(self.yes) == PromptMode::NonInteractive {
-            return Ok(());
-        }
-        let backup_time = calendar::format_utc(backup.manifest.begun_at_unix_s.saturating_mul(1_000));
-        prompt::confirm(&format!(
-            "{target} will be replaced from the backup taken at {backup_time}. All later changes, including pending \
-             messages, will be lost unless you save them with `shardloom backup` first."
-        ))
+    /// States what replacing `target` discards, and asks for confirmation.
+    fn confirm(&self, target: &str, backup: &VerifiedBackup, status: &Status) -> anyhow::Result<()> {
+        let manifest = &backup.manifest;
+        let time = calendar::format_utc(manifest.begun_at_unix_s.saturating_mul(1_000));
+        // A script that moves objects has continued after its backup failed.
+        let is_stale = |name: &String| {
+            status.fences.covers(name) && !status.fences.has_held_since(&manifest.fences, name)
+        };
+        let is_move = !self.shard_function.is_empty() && manifest.cluster == status.cluster_id;
+        ensure!(
+            self.yes || !is_move || !self.workload.iter().any(is_stale),
+            "the backup taken at {time} is older than the fence; nothing was changed. Take a new backup, or add \
+             --yes if you accept that the writes in between will be lost"
+        );
+        let loss = if manifest.cluster != status.cluster_id {
+            format!("It is from another cluster, {}. Any state here will be lost", manifest.cluster)
+        } else if manifest.is_partial() {
+            "All later changes, and the state on the shards that it lacks, will be lost".to_owned()
+        } else if self.workload.iter().all(|name| status.fences.has_held_since(&manifest.fences, name)) {
+            "Writes have been fenced since then, so this discards only changes by operators".to_owned()
+        } else {
+            "No fence has held since then, so any later changes, including pending messages, will be lost"
+                .to_owned()
+        };
+        PromptMode::detect(self.yes)
+            .guard(&format!("{target} will be replaced from the backup taken at {time}. {loss}."))
     }
 
     fn run_full(&self, job: RestoreJob<'_>, global: &Global) -> anyhow::Result<()> {
@@ -254,6 +283,10 @@ impl Restore {
             if shards != manifest.shard_count {
                 text.push_str(&format!(", from a backup of {} shard(s)", manifest.shard_count));
             }
+            let time = calendar::format_utc(manifest.begun_at_unix_s.saturating_mul(1_000));
+            let is_fenced = manifest.workloads.iter().all(|workload| manifest.fences.covers(&workload.name));
+            let fence = if is_fenced { "under a write fence" } else { "and lacks any later writes" };
+            text.push_str(&format!("\nthe backup was taken at {time}, {fence}"));
             for (setting, value) in &config.set {
                 text.push_str(&format!("\nset {setting} to {value}"));
             }
@@ -292,17 +325,7 @@ fn access_changes(
         let (name, current) = (&deployed.name, &deployed.spec);
         let Some(SavedWorkloadState::Deployed(restored_workload)) = names.get(name) else { continue };
         for spec in restored_workload.running().map(|version| &version.spec) {
-            if current.callers != AuthMode::Open && spec.callers != current.callers {
-                changes.insert(match spec.callers {
-                    AuthMode::Open => {
-                        format!("the restore removes --callers from {name}: anyone can call it")
-                    }
-                    _ => format!("the restore changes --callers of {name}"),
-                });
-            }
-            changes.extend(current.host_only.difference(&spec.host_only).map(|method| {
-                format!("the restore removes --host-only {method} from {name}: clients may call it")
-            }));
+            changes.extend(access_changes::describe("the restore", name, current, spec));
         }
     }
     Ok(changes)

@@ -7,6 +7,7 @@ use anyhow::Context;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::restore::{self, ROWS, RestoredShard, Step, Which};
 use shardloom_api::secrets;
+use shardloom_backup::bucket::catalog;
 use shardloom_backup::bucket::download::{self, DownloadedBackup};
 use shardloom_backup::bucket_url::BucketUrl;
 use shardloom_backup::dir::BackupDir;
@@ -58,14 +59,16 @@ pub(crate) struct RestoreFollowUp {
 }
 
 impl VerifiedBackup {
-    /// Opens a backup in a directory or a bucket, and reads and verifies all its files.
-    pub(crate) fn open(location: &Path) -> anyhow::Result<VerifiedBackup> {
+    /// Opens a backup in a directory or a bucket, and reads and verifies all its files. `own_cluster`
+    /// decides between the backups of several clusters.
+    pub(crate) fn open(location: &Path, own_cluster: Option<&str>) -> anyhow::Result<VerifiedBackup> {
         let Some(url) = BucketUrl::detect(location)? else {
             let (directory, manifest, digest) = BackupDir::open(location)?;
             return VerifiedBackup::verify(location.to_owned(), Box::new(directory), manifest, digest);
         };
         let bucket = buckets::open(&url)?;
-        let (id, index, digest) = download::find(&bucket, url.backup)?;
+        let id = url.backup.map_or_else(|| catalog::select(&bucket, own_cluster), Ok)?;
+        let (index, digest) = download::find(&bucket, id)?;
         let bar = progress::download(download::total_bytes(&index));
         let download_result = DownloadedBackup::fetch(&bucket, index, |bytes| bar.inc(bytes));
         bar.finish_and_clear();
@@ -81,7 +84,10 @@ impl VerifiedBackup {
     /// Returns the digest that identifies a backup, without reading its files.
     pub(crate) fn identify(location: &Path) -> anyhow::Result<Digest> {
         Ok(match BucketUrl::detect(location)? {
-            Some(url) => download::find(&buckets::open(&url)?, url.backup)?.2,
+            Some(url) => {
+                let bucket = buckets::open(&url)?;
+                download::find(&bucket, url.backup.map_or_else(|| catalog::select(&bucket, None), Ok)?)?.1
+            }
             None => BackupDir::open(location)?.2,
         })
     }

@@ -161,14 +161,18 @@ impl ToObjects {
         }
         if directory.is_unfinished() {
             let deployed_names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(plan.kept))]);
-            backup::write_backup(client, &directory, deployed_names).map_err(|error| match operation {
+            backup::write_backup(client, &directory, backup::Coverage::AllShards, &deployed_names).map_err(
+                |error| {
+                    match operation {
                 Some(id) => self.explain_failure(client, id, error),
                 None => error.context(format!(
                     "{name} is undeployed and its state is unchanged. Run the same command again to resume"
                 )),
-            })?;
+            }
+                },
+            )?;
         }
-        let backup = VerifiedBackup::open(&self.directory)?;
+        let backup = VerifiedBackup::open(&self.directory, None)?;
         let (version, rows) = self.restore_converted(client, &backup, operation, replaces_state)?;
         ConversionPlan::remove(&directory)?;
         // The last step of an operation resumes the timers itself.

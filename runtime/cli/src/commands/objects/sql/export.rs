@@ -3,6 +3,7 @@
 
 use std::fs::{self, File};
 use std::io::{self, IsTerminal, Read, Seek};
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -10,6 +11,7 @@ use anyhow::{Context, bail, ensure};
 use serde_json::json;
 use shardloom_api::objects::ObjectQuery;
 use shardloom_api::sql::EXPORT;
+use shardloom_host::sql::clear_import_mark;
 use shardloom_objects::sql_pages::PAGE_BYTES;
 
 use super::file_header;
@@ -32,7 +34,7 @@ impl Export {
         if self.path == Path::new("-") {
             ensure!(!io::stdout().is_terminal(), "the export is binary: redirect it, or name a file");
             let mut file = tempfile::tempfile().context("cannot create a temporary file")?;
-            download(global, &self.workload, &self.key, &mut file)?;
+            self.download_unmarked(global, &mut file)?;
             io::copy(&mut file, &mut io::stdout().lock())?;
             return Ok(());
         }
@@ -41,12 +43,22 @@ impl Export {
         let directory =
             self.path.parent().filter(|parent| *parent != Path::new("")).unwrap_or(Path::new("."));
         let mut file = tempfile::tempfile_in(directory).with_context(cannot_write)?;
-        let bytes = download(global, &self.workload, &self.key, &mut file)?;
+        let bytes = self.download_unmarked(global, &mut file)?;
         self.save(&mut file, directory).with_context(cannot_write)?;
         let path = self.path.display().to_string();
         global.output().print(&json!({ "file": path, "bytes": bytes }), || {
             format!("exported the database of {:?} to {path} ({bytes} bytes)", self.key)
         })
+    }
+
+    /// Downloads the database as it was imported or written, and returns its size.
+    fn download_unmarked(&self, global: &Global, file: &mut File) -> anyhow::Result<u64> {
+        let bytes = download(global, &self.workload, &self.key, file)?;
+        let mut first_page = [0; PAGE_BYTES];
+        file.read_exact_at(&mut first_page, 0)?;
+        clear_import_mark(&mut first_page);
+        file.write_all_at(&first_page, 0)?;
+        Ok(bytes)
     }
 
     fn check_destination(&self) -> anyhow::Result<()> {

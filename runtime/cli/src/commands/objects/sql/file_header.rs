@@ -39,7 +39,7 @@ pub(super) fn check(first_page: &Page, file_bytes: u64) -> anyhow::Result<u32> {
         word(ENCODING_OFFSET) <= UTF_8,
         "its text is UTF-16; import a copy from `sqlite3 FILE .dump | sqlite3 copy.sqlite`"
     );
-    ensure!(word(PAGE_SIZE_OFFSET) >> 16 == PAGE_BYTES as u32, "its pages do not have 4 KiB; {COPY_ADVICE}");
+    ensure!(word(PAGE_SIZE_OFFSET) >> 16 == PAGE_BYTES as u32, "its page size is not 4 KiB; {COPY_ADVICE}");
     let page_count = u32::try_from(file_bytes / PAGE_BYTES as u64).context("it is too large")?;
     ensure!(page_count >= word(PAGE_COUNT_OFFSET).max(1), "it is truncated");
     Ok(page_count)

@@ -1,7 +1,5 @@
 //! `shardloom sql --mark-applied`, which edits an object's record of migrations.
 
-use std::num::NonZeroU16;
-
 use serde_json::json;
 use shardloom_api::sql::{EXECUTE, SqlRequest};
 use shardloom_host::sql::mark_applied_script;
@@ -9,13 +7,9 @@ use shardloom_host::sql::mark_applied_script;
 use super::explain;
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
+use crate::output;
 
-pub(super) fn mark_applied(
-    global: &Global,
-    workload: &str,
-    key: String,
-    count: NonZeroU16,
-) -> anyhow::Result<()> {
+pub(super) fn mark_applied(global: &Global, workload: &str, key: String, count: u16) -> anyhow::Result<()> {
     let client = global.client()?;
     let execute = |request: &SqlRequest| {
         client.request(&EXECUTE, workload, &(), request, LONG_TIMEOUT).map_err(|error| explain(error, ""))
@@ -24,8 +18,20 @@ pub(super) fn mark_applied(
     let read = SqlRequest { key, ..SqlRequest::default() };
     execute(&read)?;
     let write = SqlRequest { statement: Some(mark_applied_script(count)), write: true, ..read };
-    let (changes, key) = (execute(&write)?.value.changes, &write.key);
+    let changes = execute(&write)?.value.changes;
+    let later = format!("FROM _shardloom_migrations WHERE number > {count}");
+    let read = SqlRequest { statement: Some(format!("SELECT 1 {later}")), write: false, ..write };
+    let key = &read.key;
+    if let extra @ 1.. = execute(&read)?.value.rows.len() {
+        output::print_stderr(format!(
+            "shardloom: warning: {key:?} also records {extra} later migration(s), which will not run. To remove \
+             marks that were a mistake, use --write \"DELETE {later} AND hash = ''\""
+        ));
+    }
     global.output().print(&json!({ "changes": changes }), || match changes {
+        0 if count == 0 => {
+            format!("{key:?} applies the migrations that it has no record of at its next call")
+        }
         0 => format!("{key:?} has already applied the first {count} migration(s)"),
         _ => format!("marked {changes} migration(s) as applied; {key:?} continues after number {count}"),
     })

@@ -7,11 +7,11 @@ mod import;
 mod local_copy;
 mod migrate;
 mod page_rows;
+mod page_store;
 mod parameters;
 mod result_table;
 
 use std::io::{self, IsTerminal, Read};
-use std::num::NonZeroU16;
 use std::path::PathBuf;
 
 use anyhow::{Context, ensure};
@@ -21,6 +21,7 @@ use shardloom_api::endpoint::JSON_BODY_BYTES_MAX;
 use shardloom_api::sql::{EXECUTE, SqlRequest, SqlResult};
 use shardloom_api::text::{confusable_hint, decode};
 
+use self::import::Replacement;
 use self::parameters::Parameter;
 use crate::client::{ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::client_error::parse;
@@ -45,7 +46,7 @@ use crate::terminal;
   shardloom sql issues acme --export acme.sqlite
   shardloom sql issues acme-copy --import acme.sqlite
   shardloom sql issues acme --migrate drizzle/*.sql")]
-#[command(group(ArgGroup::new("history").conflicts_with_all(["statement", "param", "timeout", "file"])))]
+#[command(group(ArgGroup::new("history").conflicts_with_all(["statement", "param", "timeout", "export"])))]
 pub struct Sql {
     /// Workload name.
     workload: String,
@@ -68,25 +69,43 @@ pub struct Sql {
     /// Write a snapshot of the database to an SQLite file, or to standard output with `-`.
     #[arg(long, value_name = "FILE", group = "file", conflicts_with_all = ["statement", "write", "param", "timeout"])]
     export: Option<PathBuf>,
-    /// Create the object from an SQLite file.
+    /// Create the object from an SQLite file, after checking its integrity.
     #[arg(long, value_name = "FILE", group = "file", conflicts_with_all = ["statement", "param", "timeout"])]
     import: Option<PathBuf>,
     /// Let `--export` replace an existing file, or let `--import` replace an existing object, including its
     /// values, timers and messages.
     #[arg(long, requires = "file")]
     force: bool,
-    /// Record the workload's first COUNT migrations as applied, without running them. Use it after you import
-    /// a database that another tool has migrated.
+    /// Let `--import` replace an existing database, and keep the object's values, timers and messages.
+    #[arg(long, requires = "import", conflicts_with_all = ["force", "export", "statement", "migrate"])]
+    replace_database: bool,
+    /// Record the workload's first COUNT migrations as applied, without running them. Pass it with
+    /// `--import` if another tool has migrated the file. COUNT may be 0.
     #[arg(long, value_name = "COUNT", group = "history")]
-    mark_applied: Option<NonZeroU16>,
+    mark_applied: Option<u16>,
     /// Apply the migrations that the object lacks, without the limits of a call. Pass the files of all of the
     /// workload's migrations, oldest first.
-    #[arg(long, value_name = "FILE", num_args = 1.., group = "history")]
+    #[arg(long, value_name = "FILE", num_args = 1.., group = "history", conflicts_with = "import")]
     migrate: Vec<PathBuf>,
 }
 
 impl Sql {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        if let Some(path) = self.import {
+            let replacement = match (self.force, self.replace_database) {
+                (true, _) => Replacement::Object,
+                (_, true) => Replacement::Database,
+                _ => Replacement::Nothing,
+            };
+            return import::Import {
+                workload: self.workload,
+                key: self.key,
+                path,
+                replacement,
+                applied: self.mark_applied,
+            }
+            .run(global);
+        }
         if let Some(count) = self.mark_applied {
             return history::mark_applied(global, &self.workload, self.key, count);
         }
@@ -94,12 +113,9 @@ impl Sql {
             return migrate::Migrate { workload: self.workload, key: self.key, paths: self.migrate }
                 .run(global);
         }
-        let Sql { workload, key, statement, write, param, timeout, export, import, force, .. } = self;
+        let Sql { workload, key, statement, write, param, timeout, export, force, .. } = self;
         if let Some(path) = export {
             return export::Export { workload, key, path, may_replace: force }.run(global);
-        }
-        if let Some(path) = import {
-            return import::Import { workload, key, path, may_replace: force }.run(global);
         }
         let statement = read_statement(statement)?;
         ensure!(

@@ -166,20 +166,14 @@ async fn receive_response_body(
 /// request.
 pub async fn handle_stream(
     router: &CallRouter,
-    client: impl Fn(PeerRequest) -> Option<(Call, Identity)>,
+    call: Call,
+    identity: Identity,
     tunnel: Tunnel,
     idle_max: Duration,
 ) {
     let stop_signal = tunnel.stopped();
-    let (mut reader, mut writer) = split(tunnel);
+    let (reader, mut writer) = split(tunnel);
     let serve_task = async {
-        let Ok(Ok(BodyPart::Data(bytes))) = timeout(idle_max, read_chunk(&mut reader)).await else {
-            return;
-        };
-        let Some((call, identity)) = PeerRequest::decode(&bytes).ok().and_then(client) else {
-            tracing::warn!(target: LOG_TARGET, "peer forwarded an invalid streaming call");
-            return;
-        };
         let (parts, mut part_receiver) = mpsc::channel(PARTS_MAX);
         let streams = BodyStreams { body: receive_request_body(reader, idle_max), parts, idle_max };
         let bodies = Arc::new(StreamedBodies::new(streams, String::new()));
@@ -295,6 +289,17 @@ async fn read_chunk(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<BodyPar
         return Ok(BodyPart::Data(part.into()));
     }
     postcard::from_bytes(&part).map(BodyPart::Trailers).map_err(|error| invalid(error.to_string()))
+}
+
+/// Sends the request with which every tunnel starts.
+pub async fn write_request(tunnel: &mut Tunnel, request: &PeerRequest) -> io::Result<()> {
+    write_chunk(tunnel, &BodyPart::Data(request.encode().map_err(io::Error::other)?)).await
+}
+
+pub async fn read_request(tunnel: &mut Tunnel, idle_max: Duration) -> Option<PeerRequest> {
+    let Ok(Ok(BodyPart::Data(bytes))) = timeout(idle_max, read_chunk(tunnel)).await else { return None };
+    let warn = |_: &_| tracing::warn!(target: LOG_TARGET, "peer opened a stream with an invalid request");
+    PeerRequest::decode(&bytes).inspect_err(warn).ok()
 }
 
 #[cfg(test)]

@@ -58,6 +58,8 @@ pub(crate) struct StoredRequest {
     pub(crate) target: CallTarget,
     headers: HeaderMap,
     is_socket: bool,
+    /// Whether the request has already counted towards its key's limits.
+    pub(crate) is_counted: bool,
 }
 
 impl StoredRequest {
@@ -66,7 +68,7 @@ impl StoredRequest {
         {
             headers.remove(name);
         }
-        StoredRequest { server, target, headers, is_socket: false }
+        StoredRequest { server, target, headers, is_socket: false, is_counted: false }
     }
 
     /// Marks the request as one that opens a WebSocket.
@@ -475,7 +477,7 @@ async fn run_query(
     let query = QuerySource::Follower {
         node: view.this_node,
         after: resume_cursor,
-        is_again: initiator == QueryInitiator::Node,
+        is_again: initiator == QueryInitiator::Node || stored_request.is_counted,
     };
     let hook = stored_request.is_socket.then(|| SocketHook::Authorize.header());
     let result = stored_request.call(CallKind::Query(Arc::new(query)), hook, None).await;

@@ -86,8 +86,9 @@ async fn relay(
     {
         drop(body);
         let (target, headers) = *feed_request;
-        return Box::pin(feed::open(StoredRequest::new(server, target, headers.clone()), &headers, started))
-            .await;
+        let mut stored_request = StoredRequest::new(server, target, headers.clone());
+        stored_request.is_counted = reply.is_some();
+        return Box::pin(feed::open(stored_request, &headers, started)).await;
     }
     let is_streamed = body.is_some();
     // The length of a buffered body is computed instead.

@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::extract::Request;
-use axum::http::header;
+use axum::http::{HeaderMap, header};
 use bytes::Bytes;
-use futures::stream;
+use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use shardloom_host::{BodyError, BodyPart, BodyStreams, IncomingBody};
@@ -91,7 +91,7 @@ pub(crate) async fn execute(
     let body = bodies.is_taken().then(|| match &call_response.result {
         // A Trailers-Only response: the client expects the stream to end with the head.
         Ok(head) if grpc::is_trailers_only(&head.headers) => Body::empty(),
-        _ => response_body(part_receiver, reservation, permit),
+        _ => response_body(part_receiver, reservation, permit, grpc::unfinished_trailers(&head.headers)),
     });
     Ok((call_response, body))
 }
@@ -109,11 +109,13 @@ fn request_body(body: Body, idle_max: Duration) -> IncomingBody {
     StreamBody::new(frames).boxed_unsync()
 }
 
-/// Streams the guest's response body. Dropping it stops the guest.
+/// Streams the guest's response body. Dropping it stops the guest. An unfinished body ends with
+/// `unfinished_trailers`, or else with an error.
 fn response_body(
     part_receiver: mpsc::Receiver<BodyPart>,
     reservation: InFlightPermit,
     permit: Option<KeyPermit>,
+    mut unfinished_trailers: Option<HeaderMap>,
 ) -> Body {
     let guards = (reservation, permit);
     let parts = stream::try_unfold((part_receiver, guards), |(mut part_receiver, guards)| async move {
@@ -127,7 +129,9 @@ fn response_body(
             None => Err(io::Error::other("the component did not finish its response")),
         }
     });
-    Body::new(StreamBody::new(parts))
+    let frames = parts
+        .map(move |part| part.or_else(|error| unfinished_trailers.take().map(Frame::trailers).ok_or(error)));
+    Body::new(StreamBody::new(frames))
 }
 
 #[cfg(test)]
@@ -142,7 +146,7 @@ mod tests {
         let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Gauge::default());
         for (last, is_complete) in [(Some(BodyPart::End), true), (None, false)] {
             let (parts, part_receiver) = mpsc::channel(CHUNKS_MAX);
-            let body = response_body(part_receiver, in_flight.reserve(RESERVED_BYTES).unwrap(), None);
+            let body = response_body(part_receiver, in_flight.reserve(RESERVED_BYTES).unwrap(), None, None);
             parts.send(BodyPart::Data(Bytes::from_static(b"some"))).await.unwrap();
             if let Some(last) = last {
                 parts.send(last).await.unwrap();
@@ -160,5 +164,15 @@ mod tests {
         let idle_max = Duration::from_millis(20);
         let error = request_body(stalled_body, idle_max).collect().await.unwrap_err();
         assert_eq!(error, BodyError::Idle(idle_max));
+    }
+
+    #[tokio::test]
+    async fn unfinished_grpc_stream_ends_with_a_status() {
+        let request = HeaderMap::from_iter([(header::CONTENT_TYPE, "application/grpc".parse().unwrap())]);
+        let (_, part_receiver) = mpsc::channel(1);
+        let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Gauge::default());
+        let reservation = in_flight.reserve(RESERVED_BYTES).unwrap();
+        let body = response_body(part_receiver, reservation, None, grpc::unfinished_trailers(&request));
+        assert_eq!(body.collect().await.unwrap().trailers().unwrap()["grpc-status"], "10");
     }
 }

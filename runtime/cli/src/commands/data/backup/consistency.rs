@@ -1,0 +1,165 @@
+//! Runs a backup as an admin operation, which retains messages for it and detects conflicting changes.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use serde::Serialize;
+use sha2::{Digest as _, Sha256};
+use shardloom_api::backup::{BackupQuery, DELETIONS, RELEASE, RETAIN};
+use shardloom_api::operations::{COMMIT, COMPLETE, OperationType, StartOperation, StoredBackup};
+use shardloom_api::{Code, restore};
+use shardloom_protocol::digest::Digest;
+
+use super::metadata::workload_metadata;
+use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::operation_client;
+use crate::shard_work::with_retry;
+use crate::staged_object::is_rejection;
+
+/// The interval for renewing the operation. Much shorter than its lifetime, so that renewals may fail.
+const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
+
+/// One attempt at a backup. Dropping it releases the retained messages.
+pub(super) struct ConsistencyGuard<'a> {
+    client: &'a Client,
+    query: BackupQuery,
+    basis: Basis,
+    /// The cluster's rejection of a renewal, such as after an operator has aborted the backup.
+    rejection: Mutex<Option<anyhow::Error>>,
+}
+
+/// Detects a deletion or a restore while the shards are read.
+enum Basis {
+    /// The cluster ends this operation if one happens.
+    Operation(u64),
+    /// Below format level 10, the client compares generations itself.
+    Generation(StateGeneration),
+}
+
+impl<'a> ConsistencyGuard<'a> {
+    /// Starts retaining messages. Fails during a restore.
+    pub(super) fn start(client: &'a Client, location: &Path, options: Vec<String>) -> anyhow::Result<Self> {
+        let token = operation_client::random_token()?;
+        let query = BackupQuery { backup: Some(token) };
+        let basis = match operation_client::invocation(&operation_client::list(client)?, location, options) {
+            Some(invocation) => {
+                let request =
+                    StartOperation { kind: OperationType::Backup, token, workload: None, invocation };
+                Basis::Operation(operation_client::start(client, &request)?)
+            }
+            None => {
+                let generation = StateGeneration::read(client)?;
+                retain(client, &query)?;
+                // A restore that began before `generation` was read would not change it.
+                workload_metadata(client)?;
+                Basis::Generation(generation)
+            }
+        };
+        Ok(ConsistencyGuard { client, query, basis, rejection: Mutex::default() })
+    }
+
+    /// Renews the operation for as long as `work` runs, and aborts it if `work` fails.
+    pub(super) fn renew_during<T>(&self, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
+        let result = thread::scope(|scope| {
+            let (_running, stopped) = mpsc::sync_channel::<()>(0);
+            scope.spawn(move || {
+                while stopped.recv_timeout(RENEWAL_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
+                    *self.rejection.lock() = retain(self.client, &self.query)
+                        .err()
+                        .filter(|error| is_rejection(error, &[Code::Refused]));
+                }
+            });
+            work()
+        });
+        if let (Err(_), Basis::Operation(id)) = (&result, &self.basis) {
+            // This only records the failure. If it fails too, the operation expires.
+            let _ = operation_client::abort(self.client, *id);
+        }
+        result
+    }
+
+    /// Fails if it is pointless to read more shards.
+    pub(super) fn check_renewal(&self) -> anyhow::Result<()> {
+        self.rejection.lock().take().map_or(Ok(()), Err)
+    }
+
+    /// Returns whether everything that was read so far belongs together.
+    pub(super) fn is_intact(&self) -> anyhow::Result<bool> {
+        with_retry("checking the backup", || match &self.basis {
+            Basis::Generation(before) => Ok(StateGeneration::read(self.client)? == *before),
+            Basis::Operation(id) => {
+                // After this write, the nodes have applied every earlier deletion and restore.
+                retain(self.client, &self.query)?;
+                Ok(operation_client::list(self.client)?
+                    .running()
+                    .any(|operation| operation.summary.id == *id))
+            }
+        })
+    }
+
+    /// Tells the cluster that the backup is stored.
+    pub(super) fn commit(&self, stored: &StoredBackup) -> anyhow::Result<()> {
+        let Basis::Operation(id) = self.basis else { return Ok(()) };
+        let id = id.to_string();
+        with_retry("recording the backup", || {
+            match self.client.request(&COMMIT, &id, &(), stored, LONG_TIMEOUT) {
+                Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
+                    self.client.request(&COMPLETE, &id, &(), &(), LONG_TIMEOUT)?
+                }
+                result => result?,
+            };
+            Ok(())
+        })
+    }
+}
+
+impl Drop for ConsistencyGuard<'_> {
+    fn drop(&mut self) {
+        // If this fails, as it does with older nodes, the messages are released after 15 minutes.
+        let _ = self.client.request(&RELEASE, "", &self.query, &(), SHORT_TIMEOUT);
+    }
+}
+
+/// Returns a digest of the cluster's ID and its history of deletions and restores.
+pub(super) fn generation(client: &Client, cluster: &str) -> anyhow::Result<Digest> {
+    let identity = serde_json::to_vec(&(cluster, StateGeneration::read(client)?))?;
+    Ok(Digest(Sha256::digest(identity).into()))
+}
+
+/// Changes whenever the state of a workload is deleted or replaced by a restore.
+#[derive(PartialEq, Serialize)]
+struct StateGeneration {
+    deletions: BTreeMap<String, u64>,
+    /// A restore of the whole cluster deletes nothing, so it is tracked separately.
+    last_restore: Option<restore::Restore>,
+}
+
+impl StateGeneration {
+    fn read(client: &Client) -> anyhow::Result<StateGeneration> {
+        let last_restore = match client.read(&restore::SHOW) {
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => None,
+            restores => restores?.value.ended,
+        };
+        Ok(StateGeneration { deletions: deletions(client)?, last_restore })
+    }
+}
+
+/// Returns the workloads whose state was deleted, and when. Empty if the nodes are too old to report it.
+fn deletions(client: &Client) -> anyhow::Result<BTreeMap<String, u64>> {
+    match client.read(&DELETIONS) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => Ok(BTreeMap::new()),
+        deletions => Ok(deletions?.value),
+    }
+}
+
+/// Makes senders retain delivered messages, which shards saved earlier do not contain.
+fn retain(client: &Client, query: &BackupQuery) -> anyhow::Result<()> {
+    match client.request(&RETAIN, "", query, &(), SHORT_TIMEOUT) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => Ok(()),
+        result => Ok(result.map(drop)?),
+    }
+}

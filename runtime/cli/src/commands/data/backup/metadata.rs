@@ -1,0 +1,132 @@
+//! Reads everything that a backup holds besides the shards' rows.
+
+use std::collections::BTreeMap;
+
+use anyhow::{Context, ensure};
+use sha2::{Digest as _, Sha256};
+use shardloom_api::backup::NAMES;
+use shardloom_api::components::DOWNLOAD;
+use shardloom_api::workloads::{LIST, Workload};
+use shardloom_api::{Code, secrets, settings, weigher};
+use shardloom_backup::manifest::{BackupManifest, FileEntry, WorkloadEntry};
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::saved::SavedWorkloadState;
+
+use super::target::BackupTarget;
+use crate::client::{Client, ClientError};
+use crate::progress;
+use crate::shard_work::PART_IDLE_TIMEOUT;
+
+/// Adds the cluster's metadata to a manifest, and saves the components.
+pub(super) fn save(
+    client: &Client,
+    target: &dyn BackupTarget,
+    manifest: &mut BackupManifest,
+    names: BTreeMap<String, SavedWorkloadState>,
+) -> anyhow::Result<()> {
+    manifest.secrets = secret_names(client, names.keys())?;
+    manifest.add_workloads(names);
+    add_weigher(client, manifest)?;
+    manifest.settings = settings(client)?;
+    save_components(client, target, manifest)
+}
+
+/// Returns the names of each workload's secrets. Empty if the nodes are too old to support secrets.
+fn secret_names<'a>(
+    client: &Client,
+    workloads: impl Iterator<Item = &'a String>,
+) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
+    let mut names_by_workload = BTreeMap::new();
+    for workload in workloads {
+        let stored_secrets = match client.read_resource(&secrets::LIST, workload) {
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => break,
+            stored_secrets => stored_secrets?.value,
+        };
+        if !stored_secrets.is_empty() {
+            names_by_workload
+                .insert(workload.clone(), stored_secrets.into_iter().map(|secret| secret.name).collect());
+        }
+    }
+    Ok(names_by_workload)
+}
+
+/// Returns the cluster's metadata for each workload name.
+pub(super) fn workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedWorkloadState>> {
+    match client.read(&NAMES) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
+            legacy_workload_metadata(client)
+        }
+        names => Ok(names?.value.into_iter().map(|(name, saved)| (name, saved.0)).collect()),
+    }
+}
+
+/// Fallback for older nodes, which report only the currently deployed workloads.
+fn legacy_workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedWorkloadState>> {
+    let saved = client.read(&LIST)?.value.into_iter().map(|workload| {
+        let Workload { name, version, spec, require_labels, .. } = workload;
+        let mut saved = WorkloadEntry { name: name.clone(), version, spec, kept: None }.to_saved();
+        saved.require_labels = require_labels.unwrap_or_default();
+        (name, SavedWorkloadState::Deployed(saved))
+    });
+    Ok(saved.collect())
+}
+
+fn add_weigher(client: &Client, manifest: &mut BackupManifest) -> anyhow::Result<()> {
+    let weigher = client.read(&weigher::SHOW)?.value;
+    manifest.weigher = weigher.component.map(|component| component.parse()).transpose()?;
+    manifest.built_in_weigher = weigher.built_in;
+    manifest.weigher_config = weigher.config;
+    Ok(())
+}
+
+/// Returns the settings that differ from their defaults.
+fn settings(client: &Client) -> anyhow::Result<BTreeMap<String, String>> {
+    let settings = client.read(&settings::SHOW)?.value;
+    let set = settings.into_iter().filter(|setting| setting.text != setting.default_text);
+    Ok(set.map(|setting| (setting.name, setting.text)).collect())
+}
+
+fn save_components(
+    client: &Client,
+    target: &dyn BackupTarget,
+    manifest: &mut BackupManifest,
+) -> anyhow::Result<()> {
+    let (required_digests, optional) = (manifest.required_components(), manifest.optional_components());
+    let bar = progress::count("components saved", (required_digests.len() + optional.len()) as u64);
+    for component in required_digests {
+        manifest.components.push(save_component(client, target, component)?);
+        bar.inc(1);
+    }
+    for component in optional {
+        match save_component(client, target, component) {
+            Ok(saved) => manifest.components.push(saved),
+            // No deployed workload needs this component, so the nodes may have removed it.
+            Err(error) if is_not_found(&error) => {}
+            Err(error) => return Err(error),
+        }
+        bar.inc(1);
+    }
+    bar.finish_and_clear();
+    Ok(())
+}
+
+fn is_not_found(error: &anyhow::Error) -> bool {
+    let client_error = error.downcast_ref::<ClientError>();
+    matches!(client_error, Some(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound))
+}
+
+fn save_component(
+    client: &Client,
+    target: &dyn BackupTarget,
+    component: Digest,
+) -> anyhow::Result<FileEntry> {
+    let (path, mut bytes) = (DOWNLOAD.target(&component.to_string(), &()), Vec::new());
+    client
+        .download(&path, PART_IDLE_TIMEOUT, &mut bytes)
+        .with_context(|| format!("component {component}"))?;
+    ensure!(
+        Digest(Sha256::digest(&bytes).into()) == component,
+        "the download of component {component} does not match its digest"
+    );
+    target.save_component(component, &bytes)
+}

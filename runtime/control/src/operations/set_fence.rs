@@ -1,0 +1,53 @@
+//! Sets or lifts a [write fence](crate::Fences).
+
+use serde::{Deserialize, Serialize};
+
+use crate::features;
+use crate::level::FormatLevel;
+use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
+use crate::outcome::{ControlOutcome, ControlRejection};
+use crate::state::ControlState;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SetFence {
+    /// The workload, or `None` for the whole cluster.
+    pub workload: Option<String>,
+    pub is_fenced: bool,
+}
+
+impl Operation for SetFence {
+    fn level(&self) -> FormatLevel {
+        features::FENCES
+    }
+
+    fn apply(
+        &self,
+        state: &mut ControlState,
+        context: &mut ApplyContext,
+    ) -> Result<ControlOutcome, ControlRejection> {
+        let fences = &mut state.fences;
+        // A repeated command keeps the first index, which tells a restore that no handler has written since.
+        let Some(name) = &self.workload else {
+            fences.cluster = self.is_fenced.then(|| fences.cluster.unwrap_or(context.index));
+            return Ok(ControlOutcome::Done);
+        };
+        if !state.workloads.contains_key(name) && !fences.workloads.contains_key(name) {
+            return Err(ControlRejection::UnknownWorkload { name: name.clone() });
+        }
+        if self.is_fenced {
+            fences.workloads.entry(name.clone()).or_insert(context.index);
+        } else {
+            fences.workloads.remove(name);
+        }
+        Ok(ControlOutcome::Done)
+    }
+
+    fn changes_access(&self) -> bool {
+        true
+    }
+
+    fn audit_summary(&self) -> Option<AuditSummary> {
+        let verb = if self.is_fenced { "fence" } else { "unfence" };
+        plain_summary(format!("{verb} {}", self.workload.as_deref().unwrap_or("the cluster")))
+    }
+}

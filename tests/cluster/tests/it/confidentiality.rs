@@ -1,0 +1,122 @@
+//! Object keys, configuration and replies reach only the callers who may see them.
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use shardloom_harness::cluster::{Cluster, with_cluster};
+use shardloom_harness::{ClusterOptions, artefacts};
+
+use crate::upgrades::wait_for_latest_format_level;
+
+fn options(nodes: usize) -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: 4, ..ClusterOptions::new(nodes)? })
+}
+
+const KEY: &str = "planted\"key";
+const CONFIG: &str = "planted-config";
+
+fn create_token(cluster: &Cluster, role: &str, name: &str) -> Result<String> {
+    Ok(cluster.cli(&["token", "create", "--role", role, "--name", name])?.trim().to_owned())
+}
+
+#[test]
+fn no_route_shows_planted_data_to_a_lower_role() {
+    with_cluster(options(1), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        cluster.deploy("timed", "w", &["--state-scope=object", &format!("--config=password={CONFIG}")])?;
+        cluster.call(0, "w", KEY, "set", b"later +600000 add 1")?.ensure_ok()?;
+        for command in [
+            &["state", "w", KEY, "--set=a=1"][..],
+            &["state", "w", KEY],
+            &["timers", "w", KEY, "--drop", "later"],
+        ] {
+            cluster.cli(command)?;
+        }
+        for command in [
+            &["timers", "w", KEY, "--drop", "none"][..],
+            &["messages", "w", KEY, "--drop", "7"],
+            &["call", "w", KEY, "none"],
+        ] {
+            ensure!(cluster.cli(command).is_err());
+        }
+        let api: Value = cluster.admin(0, "GET", "/v1/openapi.json").send()?.json()?;
+        let routes = api["paths"]
+            .as_object()
+            .context("no paths")?
+            .iter()
+            .filter(|(_, methods)| methods["get"].is_object());
+        let paths = Vec::from_iter(routes.map(|(path, _)| {
+            match path.as_str() {
+                "/v1/events" | "/v1/logs" => format!("{path}?follow=false"),
+                _ => path
+                    .replace("{name}", "w")
+                    .replace("{workload}", "w")
+                    .replace("{shard}", "0")
+                    .replace(['{', '}'], ""),
+            }
+        }));
+        for role in ["caller", "reader", "admin"] {
+            let token = create_token(cluster, role, &format!("test-{role}"))?;
+            let mut revealing = Vec::new();
+            for path in &paths {
+                let text = cluster
+                    .request(0, "GET", path)
+                    .token(&token)
+                    .send()
+                    .with_context(|| path.clone())?
+                    .text();
+                if text.contains("planted") {
+                    revealing.push(path.as_str());
+                }
+            }
+            ensure!(
+                if role == "admin" { revealing.contains(&"/v1/audit") } else { revealing.is_empty() },
+                "{role}: {revealing:?}"
+            );
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn only_the_sender_reads_the_reply_to_a_message() {
+    with_cluster(options(1), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        cluster.deploy("counter", "w", &["--callers", "token"])?;
+        let [ada, bob] = ["ada", "bob"].map(|name| create_token(cluster, "caller", name).unwrap());
+        let sent = cluster.request(0, "POST", "/v1/send/w/k?method=add").token(&ada).body("7").send()?;
+        let path = format!("{}?wait_ms=10000", sent.header("location"));
+        ensure!(cluster.request(0, "GET", &path).token(&ada).send()?.text() == "7");
+        ensure!(cluster.request(0, "GET", &path).token(&bob).send()?.status == 404);
+
+        let output = cluster.cli_output(&[
+            "deploy",
+            &artefacts::guest("counter")?.to_string_lossy(),
+            "--name",
+            "w",
+        ])?;
+        ensure!(String::from_utf8(output.stderr)?.contains("warning: the deploy removes --callers"));
+        Ok(())
+    });
+}
+
+#[test]
+fn denied_caller_leaves_nothing_behind() {
+    with_cluster(options(1), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        cluster.deploy("room", "w", &["--state-scope=object", "--resident"])?;
+        cluster.call(0, "w", "k", "add", b"")?.ensure_ok()?;
+        ensure!(cluster.call(0, "w", "k", "private", b"")?.code() == "failed");
+        let sent = cluster.request(0, "POST", "/v1/send/w/k?method=private").send()?;
+        let result =
+            cluster.request(0, "GET", &format!("{}?wait_ms=10000", sent.header("location"))).send()?;
+        ensure!(result.text().contains("not authorized"), "{}", result.text());
+        ensure!(cluster.cli(&["messages", "w", "--dead-letters"])?.trim() == "no messages");
+        ensure!(cluster.call(0, "w", "k", "memory", b"")?.text() == "1 resident=true");
+        let metrics = cluster.admin(0, "GET", "/metrics").send()?.text();
+        ensure!(
+            metrics.contains("outcome=\"forbidden\"") && !metrics.contains("outcome=\"failed\""),
+            "{metrics}"
+        );
+        Ok(())
+    });
+}

@@ -1,0 +1,204 @@
+//! Write fences, and the procedures in the manual that depend on them.
+
+use std::process::Stdio;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
+use shardloom_harness::random::Random;
+use shardloom_harness::{ClusterOptions, artefacts, until};
+
+use crate::upgrades::wait_for_latest_format_level;
+
+const KEYS: [&str; 4] = ["acme:ada", "acme:bob", "globex:cy", "initech:di"];
+
+fn options(nodes: usize) -> Result<ClusterOptions> {
+    Ok(ClusterOptions { shards: 4, ..ClusterOptions::new(nodes)? })
+}
+
+fn deploy(cluster: &mut Cluster) -> Result<()> {
+    wait_for_latest_format_level(cluster)?;
+    cluster.deploy("counter", "w", &["--state-scope", "object"])
+}
+
+fn read(cluster: &Cluster, workload: &str, key: &str) -> Result<u64> {
+    cluster.wait("a read", READY_TIMEOUT, |cluster| {
+        Ok(cluster.call(cluster.first_running()?, workload, key, "get", b"")?.ensure_ok()?.text().parse()?)
+    })
+}
+
+fn totals(cluster: &Cluster) -> Result<Vec<u64>> {
+    KEYS.iter().map(|key| read(cluster, "w", key)).collect()
+}
+
+/// Increments each key continuously, and returns the numbers of acknowledged writes. `action` receives a
+/// function that waits for more calls.
+fn write_during(
+    cluster: &Cluster,
+    action: impl FnOnce(&dyn Fn() -> Result<()>) -> Result<()>,
+) -> Result<Vec<u64>> {
+    let calls = AtomicU64::new(0);
+    let client = |index: usize, stop: &AtomicBool| {
+        let mut acknowledged = 0;
+        while !stop.load(Ordering::Relaxed) {
+            let reply = cluster.call(index % cluster.size(), "w", KEYS[index], "add", b"1")?;
+            if reply.status == 200 {
+                acknowledged += 1;
+            } else {
+                ensure!(reply.json::<Value>()?["executed"] != "unknown", "{}", reply.text());
+                thread::sleep(Duration::from_millis(10));
+            }
+            calls.fetch_add(1, Ordering::Relaxed);
+        }
+        Ok(acknowledged)
+    };
+    let wait = || wait_for_more_calls(&calls, 20, READY_TIMEOUT);
+    Ok(run_clients_during(0..KEYS.len(), client, || wait().and_then(|()| action(&wait)))?.1)
+}
+
+#[test]
+fn no_write_commits_after_a_fence() {
+    with_cluster(options(3), |cluster| {
+        deploy(cluster)?;
+        let acknowledged = write_during(cluster, |wait_for_calls| {
+            for target in ["w", "--cluster"].repeat(3) {
+                cluster.cli(&["fence", target])?;
+                let fenced = totals(cluster)?;
+                wait_for_calls()?;
+                ensure!(totals(cluster)? == fenced, "a write has passed the fence");
+                cluster.cli(&["unfence", target])?;
+                wait_for_calls()?;
+                ensure!(totals(cluster)? != fenced, "no write has followed the fence");
+            }
+            Ok(())
+        })?;
+        cluster.cli(&["fence", "w"])?;
+        (0..3).try_for_each(|node| cluster.kill(node))?;
+        (0..2).try_for_each(|node| cluster.restart(node))?;
+        cluster.wait_until_served(READY_TIMEOUT)?;
+        for key in KEYS {
+            let problem: Value = cluster.call(0, "w", key, "add", b"1")?.json()?;
+            ensure!(
+                json!([problem["code"], problem["executed"], problem["retryable"]])
+                    == json!(["fenced", "rolled-back", true]),
+                "{problem}"
+            );
+        }
+        ensure!(totals(cluster)? == acknowledged);
+        ensure!(cluster.status(0)?.warnings.iter().any(|text| text.contains("shardloom unfence w")));
+        Ok(())
+    });
+}
+
+#[test]
+fn timers_and_messages_wait_for_a_fence() {
+    with_cluster(options(1), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        for name in ["fenced", "open"] {
+            cluster.deploy("timed", name, &["--state-scope", "object"])?;
+            cluster.cli(&["pause", name])?;
+            cluster.call(0, name, "ada", "set", b"late @1 add 1")?.ensure_ok()?;
+            cluster.cli(&["send", name, "ada", "add", "--body", "10"])?;
+        }
+        let wait_for_both = |name| {
+            until("the timer and the message", READY_TIMEOUT, || {
+                ensure!(read(cluster, name, "ada")? == 11);
+                Ok(())
+            })
+        };
+        let pending = || {
+            ["timers", "messages"]
+                .map(|command| cluster.cli(&[command, "fenced", "--json"]).unwrap())
+                .map(|text| serde_json::from_str::<Value>(&text).unwrap())
+        };
+        let [timers, messages] = pending();
+        cluster.cli(&["fence", "fenced"])?;
+        cluster.cli(&["resume", "--all"])?;
+        wait_for_both("open")?;
+        let [timers_now, messages_now] = pending();
+        ensure!(
+            timers_now["timers"] == timers["timers"] && messages_now["messages"] == messages["messages"],
+            "{timers_now} {messages_now}"
+        );
+        ensure!(
+            cluster.request(0, "POST", "/v1/send/fenced/ada?method=add").body("100").send()?.code()
+                == "fenced"
+        );
+        cluster.cli(&["unfence", "fenced"])?;
+        wait_for_both("fenced")
+    });
+}
+
+/// Runs a step three times: killed at a random moment, to its end, and again. Returns its last warnings.
+fn run_clumsily(cluster: &Cluster, step: &[&str], random: &mut Random) -> Result<String> {
+    // A backup needs a new directory, so the earlier runs get their own.
+    let earlier_run = |suffix| match step {
+        ["backup", directory] => cluster.cli_command(&["backup", &format!("{directory}-{suffix}")]),
+        _ => cluster.cli_command(step),
+    };
+    let mut child = earlier_run("killed")?.stdout(Stdio::null()).spawn()?;
+    thread::sleep(Duration::from_millis(random.below(400) as u64));
+    child.kill()?;
+    child.wait()?;
+    // This run may lose a race against the last request of the killed one.
+    earlier_run("first")?.output()?;
+    let output = cluster.cli_output(step)?;
+    let warnings = String::from_utf8(output.stderr)?;
+    ensure!(output.status.success(), "{step:?}: {warnings}");
+    Ok(warnings)
+}
+
+#[test]
+fn changing_the_shard_function_loses_no_write() {
+    with_cluster(options(1), |cluster| {
+        deploy(cluster)?;
+        let backup = cluster.directory().join("backup").display().to_string();
+        let function = format!("w={}", artefacts::guest("by-tenant")?.display());
+        let restore = ["restore", &backup, "--workload", "w", "--shard-function", &function];
+        let mut random = Random::new(1, 0);
+        let acknowledged = write_during(cluster, |wait_for_calls| {
+            for step in
+                [&["fence", "w"][..], &["backup", &backup], &restore, &["unfence", "w"], &["resume", "w"]]
+            {
+                let warnings = run_clumsily(cluster, step, &mut random)?;
+                ensure!(!warnings.contains("will be lost"), "{warnings}");
+                wait_for_calls()?;
+            }
+            Ok(())
+        })?;
+        ensure!(totals(cluster)? == acknowledged);
+        // A new fence does not make the old backup current.
+        cluster.cli(&["fence", "w"])?;
+        ensure!(cluster.cli(&restore).is_err_and(|error| error.to_string().contains("older than the fence")));
+        ensure!(String::from_utf8(cluster.cli_output(&restore[..4])?.stderr)?.contains("will be lost"));
+        Ok(())
+    });
+}
+
+#[test]
+fn changing_the_shard_count_loses_no_write() {
+    with_cluster(options(1), |old| {
+        deploy(old)?;
+        let new = &Cluster::start_with(ClusterOptions { shards: 7, ..options(1)? })?;
+        wait_for_latest_format_level(new)?;
+        let backup = old.directory().join("backup").display().to_string();
+        let steps = [
+            (&*old, ["fence", "--cluster"]),
+            (old, ["backup", &backup]),
+            (new, ["restore", &backup]),
+            (new, ["resume", "--all"]),
+        ];
+        let mut random = Random::new(2, 0);
+        let acknowledged = write_during(old, |wait_for_calls| {
+            steps.iter().try_for_each(|(cluster, step)| {
+                run_clumsily(cluster, step, &mut random).and_then(|_| wait_for_calls())
+            })
+        })?;
+        ensure!(totals(new)? == acknowledged);
+        new.call(0, "w", KEYS[0], "add", b"1")?.ensure_ok().map(drop)
+    });
+}
