@@ -9,6 +9,8 @@ def project_streams() -> bool:
     for directory in (Path.cwd(), *Path.cwd().parents):
         file = directory / "shardloom.toml"
         if file.is_file():
+            data = file.read_bytes()
+            text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
             # Python 3.10 has no TOML parser.
-            return re.search(rb"(?m)^\s*(deploy\.)?stream\s*=\s*true\b", file.read_bytes()) is not None
+            return re.search(r"(?m)^\s*(deploy\.)?stream\s*=\s*true\b", text) is not None
     return False

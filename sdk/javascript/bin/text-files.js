@@ -1,4 +1,6 @@
-// Decodes the text files that a handler imports, with the same rules as the CLI.
+// Decodes a project's text files with the same rules as the CLI.
+
+/// <reference types="node" />
 
 import { readFileSync } from "node:fs";
 

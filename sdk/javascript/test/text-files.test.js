@@ -1,4 +1,4 @@
-// The build and the handler tests decode an imported text file in the same way.
+// The build and the handler tests decode a project's text files in the same way.
 
 import assert from "node:assert/strict";
 import { mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -8,6 +8,7 @@ import { test } from "node:test";
 import { pathToFileURL } from "node:url";
 
 import { survey } from "../bin/bundle.js";
+import { projectTimeout } from "../testing/project.js";
 
 const TEXT = "INSERT INTO cities VALUES ('Zürich')";
 const HANDLER = `import { serve } from "@shardloom/guest";
@@ -33,6 +34,13 @@ test("every Unicode encoding gives the same text", async (context) => {
     assert.match(await project.build(), /"INSERT INTO cities VALUES \('Z(ü|\\xFC)rich'\)"/);
     assert.equal(await project.load(), TEXT);
   }
+});
+
+test("the project's settings can be in UTF-16", async (context) => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  context.after(() => rm(project, { recursive: true }));
+  await writeFile(join(project, "shardloom.toml"), '\ufeff[deploy]\r\ntimeout = "5m"\r\n', "utf16le");
+  assert.equal(projectTimeout(project), "5m");
 });
 
 test("a file in another encoding is rejected by name", async (context) => {

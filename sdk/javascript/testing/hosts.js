@@ -1,9 +1,10 @@
 // Other hosts in memory, which answer as a test says: what `world.js` has of `wasi:http/client`.
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
+import { readTextFile } from "../bin/text-files.js";
 import { bytesOf } from "../src/bytes.js";
 import { decode } from "../src/utf8.js";
 import { Response, failing, outgoing } from "./http.js";
@@ -79,6 +80,5 @@ function projectGrants() {
 function projectAbove(directory) {
   const path = join(directory, "shardloom.toml");
   if (!existsSync(path)) return dirname(directory) === directory ? undefined : projectAbove(dirname(directory));
-  const bytes = readFileSync(path);
-  return new TextDecoder({ 0xff: "utf-16le", 0xfe: "utf-16be" }[bytes[0]] ?? "utf-8").decode(bytes);
+  return readTextFile(path);
 }

@@ -2,8 +2,10 @@
 
 /// <reference types="node" />
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { dirname, join, resolve } from "node:path";
+
+import { readTextFile } from "../bin/text-files.js";
 
 /**
  * Returns the text of the nearest `shardloom.toml` at or above a directory, or an empty string.
@@ -14,7 +16,7 @@ import { dirname, join, resolve } from "node:path";
 function projectText(start) {
   const directory = resolve(start);
   const file = join(directory, "shardloom.toml");
-  if (existsSync(file)) return readFileSync(file, "utf8");
+  if (existsSync(file)) return readTextFile(file);
   return dirname(directory) === directory ? "" : projectText(dirname(directory));
 }
 

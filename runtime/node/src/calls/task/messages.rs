@@ -3,7 +3,6 @@
 
 use std::sync::Arc;
 
-use sha2::Digest;
 use shardloom_api::location::CallCause;
 use shardloom_control::features;
 use shardloom_host::{Request, StateError, StateView, Write};

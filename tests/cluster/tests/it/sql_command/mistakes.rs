@@ -61,6 +61,20 @@ fn imported_rows_survive() {
 }
 
 #[test]
+fn comment_ends_at_every_kind_of_line_end() {
+    with_workload(1, |cluster| {
+        let file = cluster.directory().join("script.sql");
+        for (table, line_end) in [("lf", "\n"), ("crlf", "\r\n"), ("cr", "\r")] {
+            fs::write(&file, format!("-- Notes{line_end}CREATE TABLE {table} (body);{line_end}"))?;
+            let mut command = cluster.cli_command(&["sql", "w", "ada", "--write"])?;
+            ensure!(command.stdin(fs::File::open(&file)?).output()?.status.success());
+            sql(cluster, &[&format!("SELECT * FROM {table}")])?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn foreign_keys_can_be_turned_off_inside_a_transaction() {
     with_workload(1, |cluster| {
         let schema = "CREATE TABLE IF NOT EXISTS items(bill REFERENCES bills ON DELETE CASCADE); \

@@ -14,7 +14,6 @@ use anyhow::{Context, bail, ensure};
 use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::{Value, json};
-use sha2::Digest as _;
 use shardloom_api::operations::{AdminOperation, StoredBackup};
 use shardloom_api::shards::{SHARDS, ShardQuery, ShardState};
 use shardloom_api::status::STATUS;

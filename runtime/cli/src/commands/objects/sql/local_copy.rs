@@ -1,6 +1,5 @@
 //! A database that the CLI checks or changes with the nodes' SQLite, before it replaces that of an object.
 
-use std::io::Read;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 

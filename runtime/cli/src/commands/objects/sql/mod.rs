@@ -159,7 +159,9 @@ fn read_statement(argument: Option<String>) -> anyhow::Result<Option<String>> {
                 !bytes.starts_with(file_header::MAGIC),
                 "the input is an SQLite file: pass it to --import"
             );
-            decode(&bytes).context("cannot read standard input")?
+            let text = decode(&bytes).context("cannot read standard input")?;
+            // In SQLite, only a line feed ends a comment.
+            if text.trim().contains('\n') { text } else { text.replace('\r', "\n") }
         }
     };
     ensure!(
