@@ -446,6 +446,11 @@ class Migrations(SqlTest):
             self.applied(sql.connect(self.directory(files))), ["1_a.sql", "2_b.up.sql", "10_c.SQL"]
         )
 
+    def test_utf16_file_matches_its_utf8_original(self):
+        for encoding in ["utf-8", "utf-16-le", "utf-16-be"]:
+            directory = self.directory({"1.sql": "\ufeffCREATE TABLE a(ü)".encode(encoding)})
+            self.assertEqual(self.applied(sql.connect(directory)), ["1.sql"])
+
     def test_relative_directory_starts_at_the_calling_module(self):
         project = self.directory({"migrations/1.sql": b"CREATE TABLE a(a)", "other/1.sql": b""})
         names = {"__file__": str(project / "handler.py"), "sql": sql}
@@ -480,7 +485,7 @@ class Migrations(SqlTest):
         for source, message in [
             ("app.db", "app.db is not a directory.*always opens the object's database"),
             (self.directory({"a.txt": b""}), "contains no .sql files"),
-            (self.directory({"a.sql": "x".encode("utf-16")}), "a.sql is not UTF-8"),
+            (self.directory({"a.sql": "ü".encode("cp1252")}), "a.sql is not UTF-8"),
             (["0001_init.sql"], "pass its directory"),
             ([1], "migration 1 must be a script"),
             ({"SELECT 1"}, "got set"),
