@@ -15,7 +15,7 @@ use shardloom_sharding::ids::ShardId;
 
 use super::blob::{self, Blob};
 use super::client::Bucket;
-use super::index::{self, BackupIndex, ShardLayout};
+use super::index::{self, BackupIndex, DatedId, ShardLayout};
 use super::marker::{Phase, UploadMarker};
 use super::messages::{MessageRow, PendingMessages};
 use super::scratch::ScratchFile;
@@ -67,10 +67,13 @@ impl<'a> BucketUpload<'a> {
     /// Chooses the blobs to reuse, and protects them from pruning.
     pub fn start(bucket: &'a Bucket, mode: BackupMode) -> anyhow::Result<BucketUpload<'a>> {
         let scratch = ScratchFile::create()?;
+        // Markers first, because a backup writes its index before it deletes them.
+        let markers = Phase::Upload.list(bucket)?.into_iter().chain(Phase::Commit.list(bucket)?);
         let indexes = index::list_dated(bucket)?;
-        // The new backup must sort last, even if another machine's clock was ahead.
+        let earlier = markers.map(|(id, written)| DatedId::new(id, written)).chain(indexes.iter().copied());
+        // The new backup must sort last, even after unfinished ones or if another machine's clock was ahead.
         let unix_s =
-            (calendar::now_unix_ms() / 1_000).max(indexes.last().map_or(0, |newest| newest.unix_s + 1));
+            (calendar::now_unix_ms() / 1_000).max(earlier.max().map_or(0, |newest| newest.unix_s + 1));
         let id = BackupId::generate(unix_s)?;
         let mut previous = None;
         let mut interrupted = BTreeSet::new();
@@ -354,6 +357,13 @@ mod tests {
         bucket.delete([Phase::Upload.key(upload.id())]).unwrap();
         assert!(upload.finish(&BackupManifest::new("c".into(), 0, 1)).is_err());
         assert_eq!(index::list(&bucket).unwrap(), []);
+    }
+
+    #[test]
+    fn unfinished_backups_sort_in_the_order_of_their_starts() {
+        let bucket = Bucket::in_memory();
+        let uploads = [(); 20].map(|()| BucketUpload::start(&bucket, BackupMode::Full).unwrap());
+        assert!(uploads.is_sorted_by_key(BucketUpload::id));
     }
 
     #[test]
