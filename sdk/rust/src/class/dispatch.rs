@@ -14,7 +14,6 @@ pub(crate) const HOOK_HEADER: &str = "shardloom-socket";
 pub(crate) const INTERRUPT_HEADER: &str = "shardloom-interrupt";
 pub(crate) const RESIDENT_HEADER: &str = "shardloom-resident";
 
-const CONNECT_DENIED: &str = "not authorized to connect";
 /// The name that `authorize` receives for a socket connection.
 const CONNECT: &str = "on_connect";
 
@@ -25,8 +24,8 @@ const CONNECT: &str = "on_connect";
 /// `authorize` returns false.
 pub fn handle<C: Class>(call: &Call, state: &mut State) -> Result<Reply, Failure> {
     let is_resident = call.header(RESIDENT_HEADER) == Some("true");
-    // A failed method does not put the object back, because its fields may reflect writes that were rolled
-    // back.
+    // A method or hook that fails empties the slot, because the object's fields may reflect writes that were
+    // rolled back.
     let cached = if is_resident { swap_resident(call, None) } else { None };
     let mut slot = cached.and_then(|object| object.downcast::<C>().ok()).map(|object| *object);
     let was_cached = slot.is_some();
@@ -35,12 +34,7 @@ pub fn handle<C: Class>(call: &Call, state: &mut State) -> Result<Reply, Failure
         Some(hook) if call.method().is_empty() => run_hook(&mut slot, cx, hook),
         _ => run_method(&mut slot, cx),
     };
-    let is_rejected = |failure: &Failure| match failure {
-        Failure::Failed(text) => text.starts_with("not authorized to call ") || text == CONNECT_DENIED,
-        _ => !call.method().is_empty() && find_method(C::METHODS, call).is_err(),
-    };
-    let is_intact = reply.as_ref().err().is_none_or(|failure| was_cached && is_rejected(failure));
-    if let Some(object) = slot.filter(|_| is_resident && is_intact) {
+    if let Some(object) = slot.filter(|_| is_resident && (reply.is_ok() || was_cached)) {
         swap_resident(call, Some(Box::new(object)));
     }
     reply
@@ -76,7 +70,8 @@ fn run_method<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>) -> Result
     let is_subscription = method.kind == MethodKind::Query && call.body().is_empty();
     let parameter = is_subscription.then(|| call.param("args")).flatten();
     let text = parameter.as_ref().map_or(call.body(), String::as_bytes);
-    let reply = C::__invoke(slot, cx, &mut Arguments::new(method.name, text))?;
+    let reply =
+        C::__invoke(slot, cx, &mut Arguments::new(method.name, text)).inspect_err(|_| *slot = None)?;
     Ok(if method.events.is_empty() { reply } else { reply.header("shardloom-feed", method.events) })
 }
 
@@ -122,13 +117,13 @@ fn run_hook<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>, hook: &str)
     let id = call.header(HEADER).and_then(|from| from.strip_prefix("socket ")).unwrap_or_default();
     let attachment = if hook == Hook::Close { call.body() } else { &[] };
     let socket = cx.sockets().for_hook(id, attachment, call.header(PARAMS_HEADER).unwrap_or_default());
-    C::__hook(slot, cx, hook, &socket)
+    C::__hook(slot, cx, hook, &socket).inspect_err(|_| *slot = None)
 }
 
 fn authorize<C: Class>(slot: &mut Option<C>, cx: &Context<'_, C>, method: &str) -> Result<(), Failure> {
     match C::__authorize(slot, cx, method)? {
         true => Ok(()),
-        false if method == CONNECT => Err(Failure::failed(CONNECT_DENIED)),
+        false if method == CONNECT => Err(Failure::failed("not authorized to connect")),
         false => Err(Failure::Failed(format!("not authorized to call {method}"))),
     }
 }

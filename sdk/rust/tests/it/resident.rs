@@ -31,6 +31,7 @@ impl Document {
         TEXT.set(cx.state, &self.text)?;
         match word {
             "reject" => return Err(Failure::conflict("as asked")),
+            "deny" => return Err(Failure::failed("not authorized to call append")),
             "panic" => panic!("as asked"),
             "discard" => cx.state.discard(),
             "erase" => cx.state.erase()?,
@@ -70,7 +71,9 @@ fn queries_load_committed_state() {
 
 #[test]
 fn uncommitted_changes_drop_the_fields() {
-    for (word, expected) in [("reject", "xy"), ("panic", "xy"), ("discard", "xy"), ("erase", "y")] {
+    for (word, expected) in
+        [("reject", "xy"), ("deny", "xy"), ("panic", "xy"), ("discard", "xy"), ("erase", "y")]
+    {
         let document = World::<Document>::new().object("a");
         document.append("x").unwrap();
         let _ = catch_unwind(AssertUnwindSafe(|| document.append(word)));
