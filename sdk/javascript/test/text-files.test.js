@@ -48,3 +48,15 @@ test("a file in another encoding is rejected by name", async (context) => {
   await assert.rejects(project.build(), /seed\.sql is not valid UTF-8/);
   await assert.rejects(project.load(), /seed\.sql is not valid UTF-8/);
 });
+
+test("a source file in another encoding keeps its text or is rejected", async (context) => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  context.after(() => rm(project, { recursive: true }));
+  const build = async (start, encoding) => {
+    await writeFile(join(project, "handler.ts"), `${start}\nexport const handler = { handle: (): string => city };`, encoding);
+    return (await survey(join(project, "handler.ts"), false)).code;
+  };
+  assert.match(await build('\ufeffconst city = "Zürich";', "utf16le"), /Z(ü|\\xFC)rich/);
+  assert.match(await build('const city = "Bern"; // Not Zürich.', "latin1"), /Bern/);
+  await assert.rejects(build('const city = "Zürich";', "latin1"), /handler\.ts is not valid UTF-8/);
+});
