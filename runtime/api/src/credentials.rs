@@ -54,21 +54,25 @@ impl Credential {
 }
 
 impl CredentialsFile {
-    /// Returns a cluster's entry, creating it if needed, and moves `servers` to it from any other entry.
-    fn upsert(&mut self, cluster_id: &str, servers: &[String], token: &str) -> &mut Credential {
+    /// Creates a cluster's entry if needed, and moves `servers` to it from any other entry.
+    ///
+    /// A copy of a cluster has its ID but none of its addresses. It gets its own entry, so that a command for
+    /// the copy never falls back to the original.
+    fn upsert(&mut self, cluster_id: &str, servers: &[String], token: &str) {
         let is_listed = |known_server: &String| {
             servers.iter().any(|server| canonical_url(server) == canonical_url(known_server))
         };
+        let is_same =
+            |cluster: &Credential| cluster.cluster_id == cluster_id && cluster.servers.iter().any(is_listed);
+        let saved = self.clusters.iter().find(|cluster| cluster.cluster_id == cluster_id);
+        let token = saved.map_or(token, |cluster| &cluster.token).to_owned();
+        let index = self.clusters.iter().position(is_same).unwrap_or_else(|| {
+            self.clusters.push(Credential { cluster_id: cluster_id.to_owned(), servers: Vec::new(), token });
+            self.clusters.len() - 1
+        });
         for cluster in &mut self.clusters {
             cluster.servers.retain(|known_server| !is_listed(known_server));
         }
-        self.clusters.retain(|cluster| !cluster.servers.is_empty() || cluster.cluster_id == cluster_id);
-        let index = self.clusters.iter().position(|cluster| cluster.cluster_id == cluster_id);
-        let index = index.unwrap_or_else(|| {
-            let (cluster_id, token) = (cluster_id.to_owned(), token.to_owned());
-            self.clusters.push(Credential { cluster_id, servers: Vec::new(), token });
-            self.clusters.len() - 1
-        });
         let cluster = &mut self.clusters[index];
         let is_first = |position: usize| {
             let server_url = canonical_url(&servers[position]);
@@ -76,7 +80,7 @@ impl CredentialsFile {
         };
         let unique = (0..servers.len()).filter(|position| is_first(*position));
         cluster.servers.splice(0..0, unique.map(|position| normalize_url(&servers[position])));
-        cluster
+        self.clusters.retain(|cluster| !cluster.servers.is_empty());
     }
 }
 
@@ -123,7 +127,12 @@ impl Credentials {
     /// Saves a cluster's token and node addresses, replacing any previous token. Removes these addresses from
     /// other clusters' entries.
     pub fn save(&self, cluster_id: &str, servers: &[String], token: &str) -> Result<(), CredentialsError> {
-        self.edit(|contents| contents.upsert(cluster_id, servers, token).token = token.to_owned())
+        self.edit(|contents| {
+            contents.upsert(cluster_id, servers, token);
+            for cluster in contents.clusters.iter_mut().filter(|cluster| cluster.cluster_id == cluster_id) {
+                token.clone_into(&mut cluster.token);
+            }
+        })
     }
 
     /// Like [`Credentials::save`], but keeps an existing token, because a token from a login is preferable.
@@ -146,8 +155,8 @@ impl Credentials {
         cluster_id: &str,
         servers: &[String],
     ) -> Result<(), CredentialsError> {
-        let contents = self.read()?;
-        let Some(known_cluster) = contents.clusters.iter().find(|cluster| cluster.cluster_id == cluster_id)
+        let Some(known_cluster) =
+            self.find_cluster(reported_by)?.filter(|cluster| cluster.cluster_id == cluster_id)
         else {
             return Ok(());
         };
@@ -158,7 +167,7 @@ impl Credentials {
             return Ok(());
         }
         let token = known_cluster.token.clone();
-        self.save_keeping_token(cluster_id, servers, &token)
+        self.save_keeping_token(cluster_id, &[servers, reported_by].concat(), &token)
     }
 
     /// Removes a cluster's entry.
@@ -308,5 +317,16 @@ mod tests {
         fs::write(credentials.path(), "cluster = 7").unwrap();
         let error = credentials.token_for(&["http://a:1".into()]).unwrap_err();
         assert!(error.to_string().contains("credentials.toml"), "{error}");
+    }
+
+    #[test]
+    fn copy_of_a_cluster_has_its_own_addresses() {
+        let directory = tempfile::tempdir().unwrap();
+        let credentials = Credentials::at(directory.path().join("credentials.toml"));
+        let clusters = ["http://original:7080", "http://copy:7080"].map(|server| [server.to_owned()]);
+        clusters.iter().for_each(|servers| credentials.save_keeping_token("id", servers, "token").unwrap());
+        for servers in clusters {
+            assert_eq!(credentials.find_cluster(&servers).unwrap().unwrap().servers, servers);
+        }
     }
 }
