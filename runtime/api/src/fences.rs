@@ -44,6 +44,12 @@ impl Fences {
         self.cluster.is_some() || self.workloads.contains_key(workload)
     }
 
+    /// Removes the fences that were lifted before the same cluster reported `later`.
+    pub fn retain_held(&mut self, later: &Fences) {
+        self.cluster = self.cluster.filter(|_| self.cluster == later.cluster);
+        self.workloads.retain(|name, since| later.workloads.get(name) == Some(since));
+    }
+
     /// Returns whether one fence has covered a workload ever since the same cluster reported `earlier`.
     pub fn has_held_since(&self, earlier: &Fences, workload: &str) -> bool {
         let own = self.workloads.get(workload);

@@ -279,6 +279,8 @@ pub struct VersionChange {
     pub canary: Option<u64>,
     /// The differences from the previous version.
     pub differences: Vec<Difference>,
+    /// Human-readable notes about the change.
+    pub notes: Vec<String>,
     /// The time of the change.
     #[serde(flatten)]
     pub since: Since,

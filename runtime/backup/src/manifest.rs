@@ -91,9 +91,12 @@ pub struct BackupManifest {
     /// The shards that were unavailable. Their entries have no rows.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub missing_shards: Vec<u32>,
-    /// The write fences when the backup started. A restore does not set them.
+    /// The write fences that held throughout the backup. A restore does not set them.
     #[serde(default, skip_serializing_if = "Fences::is_empty")]
     pub fences: Fences,
+    /// The losses that `shardloom salvage` found.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub salvage_warnings: Vec<String>,
 }
 
 /// A deployed workload.
@@ -179,6 +182,7 @@ impl BackupManifest {
             shards: Vec::new(),
             missing_shards: Vec::new(),
             fences: Fences::default(),
+            salvage_warnings: Vec::new(),
         }
     }
 

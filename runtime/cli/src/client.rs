@@ -3,7 +3,7 @@
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Once, OnceLock};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -25,8 +25,8 @@ use crate::client_error::{
 use crate::plain_http::{self, PlainHttp};
 use crate::request::TokenPolicy;
 pub use crate::request::{LONG_TIMEOUT, OutgoingRequest, SHORT_TIMEOUT};
-use crate::slow_request;
 use crate::waiting::WaitReporter;
+use crate::{output, slow_request};
 
 /// The status with which a server asks for a token.
 const UNAUTHENTICATED: u16 = 401;
@@ -83,6 +83,7 @@ pub struct Client {
     first: OnceLock<usize>,
     /// Other nodes of the same cluster, from the user's credentials.
     others: Vec<String>,
+    fallback_notice: Once,
     token: Option<String>,
     plain_http: PlainHttp,
     agents: Agents,
@@ -128,6 +129,7 @@ impl Client {
             explicit_count,
             first: OnceLock::new(),
             others: other_servers,
+            fallback_notice: Once::new(),
             token,
             plain_http: PlainHttp::Warn,
             agents,
@@ -242,7 +244,14 @@ impl Client {
             }
             in_flight.set_server(server);
             match self.send_to(server, &outgoing) {
-                Ok(reply) if reply.status < 400 => return Ok(reply),
+                Ok(reply) if reply.status < 400 => {
+                    if index >= self.explicit_count {
+                        self.fallback_notice.call_once(|| {
+                            output::print_stderr(format!("shardloom: falling back to {server}"))
+                        });
+                    }
+                    return Ok(reply);
+                }
                 Ok(reply) => match error_from_reply(&reply) {
                     ClientError::Rejected { problem, hint } if can_retry_elsewhere(&problem) => {
                         rejection = Some(ClientError::Rejected { problem, hint });

@@ -37,7 +37,7 @@ mod shell;
 mod slow_request;
 mod source;
 mod staged_object;
-mod table;
+pub mod table;
 pub mod terminal;
 mod terms;
 mod token_file;

@@ -13,7 +13,7 @@ use shardloom_backup::bucket_url::is_url;
 use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::output;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 use crate::shard_work::with_retry;
 
 /// Reads the list of operations. It is empty, and has no index, if the cluster is below format level 10.
@@ -75,12 +75,10 @@ pub(crate) fn confirm_and_abort(
     reader: PromptMode,
 ) -> anyhow::Result<()> {
     let id = operation.summary.id;
-    if operation.replaces_state && reader == PromptMode::Interactive {
+    if operation.replaces_state {
         let resume = format!("`shardloom operations resume {id}`");
-        prompt::confirm(&format!(
-            "{} To finish the operation instead, run {resume}.",
-            consequence(operation)
-        ))?;
+        reader
+            .guard(&format!("{} To finish the operation instead, run {resume}.", consequence(operation)))?;
     }
     let rows_deleted = abort(client, id)?.value.rows_deleted;
     // The operation may have advanced since it was listed.

@@ -34,7 +34,7 @@ impl PromptMode {
 }
 
 /// Describes the consequences and asks for confirmation. Fails if the user declines.
-pub(crate) fn confirm(consequences: &str) -> anyhow::Result<()> {
+fn confirm(consequences: &str) -> anyhow::Result<()> {
     output::print_stderr(format!(
         "{consequences}\nContinue? Type y or yes to confirm, or anything else to cancel:"
     ));

@@ -16,7 +16,7 @@ const COLUMN_WIDTH_MAX: usize = 256;
 
 /// Column alignment.
 #[derive(Clone, Copy)]
-pub(crate) enum Align {
+pub enum Align {
     /// For text.
     Left,
     /// For numbers.
@@ -24,19 +24,19 @@ pub(crate) enum Align {
 }
 
 /// A table under construction.
-pub(crate) struct Table {
+pub struct Table {
     columns: Vec<(&'static str, Align)>,
     rows: Vec<Vec<String>>,
 }
 
 impl Table {
     /// Creates an empty table with these columns.
-    pub(crate) fn new(columns: &[(&'static str, Align)]) -> Self {
+    pub fn new(columns: &[(&'static str, Align)]) -> Self {
         Self { columns: columns.to_vec(), rows: Vec::new() }
     }
 
     /// Adds a row. Empty cells are shown as a dash.
-    pub(crate) fn row<const N: usize>(&mut self, cells: [String; N]) {
+    pub fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.columns.len());
         let format_cell = |cell: String| match escape_line(&cell) {
             Cow::Borrowed("") => "-".to_owned(),

@@ -41,6 +41,12 @@ pub enum ClusterError {
     /// The identity in `gossip.db` cannot be read.
     #[error("cannot read the node identity in {}: {reason}", path.display())]
     IdentityRecord { path: PathBuf, reason: String },
+    /// The logs have entries, but the identity is new.
+    #[error(
+        "this data directory has logs, but its gossip.db is missing or empty. Put that back, or join as a new node \
+         with an empty data directory"
+    )]
+    IdentityLost,
     /// The identity and the logs come from different disks.
     #[error(
         "{} and the write-ahead log come from different disks: parts of the data directory were replaced. \
@@ -147,6 +153,7 @@ impl ClusterError {
             ClusterError::LogsLost { .. }
             | ClusterError::SnapshotLost { .. }
             | ClusterError::OldCopy { .. }
+            | ClusterError::IdentityLost
             | ClusterError::MixedDataDir { .. } => EXIT_DAMAGED,
             _ => 1,
         }

@@ -9,6 +9,7 @@
 //! | membership, voters, leadership | [`membership`], [`voting`], [`leadership`] |
 //! | node identities and addresses | [`nodes`], [`gossip`] |
 //! | shards and their state | [`shards`] |
+//! | a data directory that no node can start on | [`salvage`] |
 //! | upgrades | [`formats`], [`control_log::builds`], [`control_log::level_raiser`] |
 //! | certificates | [`certificates`] |
 //! | time | [`clock`], [`boots`] |
@@ -29,6 +30,7 @@ pub mod leadership;
 pub mod membership;
 pub mod nodes;
 pub mod raft;
+pub mod salvage;
 pub mod service;
 pub mod shards;
 mod slots;

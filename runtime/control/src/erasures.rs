@@ -27,6 +27,16 @@ impl Erasures {
         self.0.insert(name, index);
     }
 
+    /// Records the deletion that created a namespace, in case its control log entry is lost.
+    pub fn infer_from(&mut self, namespace: &str) {
+        if let Some((name, index)) = namespace.split_once(SEPARATOR)
+            && let Ok(index) = index.parse()
+            && index > self.last(name)
+        {
+            self.erase(name.to_owned(), index);
+        }
+    }
+
     /// Returns the workloads whose state was deleted, each with the index of its last deletion.
     pub fn all(&self) -> &BTreeMap<String, u64> {
         &self.0

@@ -8,6 +8,8 @@ use wasmparser::{Parser, Payload};
 
 /// The name of the custom section.
 const SECTION: &str = "shardloom-settings";
+/// A section of its own, because released nodes reject unknown settings.
+const METHODS_SECTION: &str = "shardloom-methods";
 
 /// The settings that a component needs in order to work. They grant no access to anything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -34,12 +36,7 @@ pub enum DeclarationError {
 impl DeclaredSettings {
     /// Reads the section from a component or from one of its core modules. Without one, nothing is declared.
     pub fn from_component(bytes: &[u8]) -> Result<DeclaredSettings, DeclarationError> {
-        // Admission reports a malformed component.
-        let payloads = Parser::new(0).parse_all(bytes).map_while(Result::ok);
-        let mut sections = payloads.filter_map(|payload| match payload {
-            Payload::CustomSection(section) if section.name() == SECTION => Some(section.data()),
-            _ => None,
-        });
+        let mut sections = custom_sections(bytes, SECTION);
         match (sections.next(), sections.next()) {
             (None, _) => Ok(DeclaredSettings::default()),
             (Some(json), None) => DeclaredSettings::from_json(json),
@@ -71,6 +68,20 @@ impl DeclaredSettings {
         spec.timeout_ms = spec.timeout_ms.or(timeout_ms);
         spec.limits = spec.limits.or(limits);
     }
+}
+
+/// Returns the names of all methods of a class, if its component lists them.
+pub fn declared_methods(bytes: &[u8]) -> Option<BTreeSet<String>> {
+    serde_json::from_slice(custom_sections(bytes, METHODS_SECTION).next()?).ok()
+}
+
+fn custom_sections<'a>(bytes: &'a [u8], name: &str) -> impl Iterator<Item = &'a [u8]> {
+    // Admission reports a malformed component.
+    let payloads = Parser::new(0).parse_all(bytes).map_while(Result::ok);
+    payloads.filter_map(move |payload| match payload {
+        Payload::CustomSection(section) if section.name() == name => Some(section.data()),
+        _ => None,
+    })
 }
 
 #[cfg(test)]

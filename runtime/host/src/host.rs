@@ -336,9 +336,13 @@ impl Host {
                         .await
                         .map_err(|error| LoadError::Compile(digest, error))?;
                     let store = move |inner: &HostInner| {
-                        inner.store_output(&metadata, &output).map(|()| (metadata, output.code))
+                        // A full disk must not keep a deployed workload from running.
+                        if let Err(error) = inner.store_output(&metadata, &output) {
+                            tracing::warn!(%digest, %error, "failed to store compiled code");
+                        }
+                        (metadata, output.code)
                     };
-                    self.blocking(store).await.and_then(|stored| stored).map_err(LoadError::Directory)?
+                    self.blocking(store).await.map_err(LoadError::Directory)?
                 }
             };
         if !expected.contains(&metadata.world) {

@@ -92,7 +92,7 @@ pub use clock::Clock;
 pub use compile::CompileError;
 pub use compile_child::compile_child_main;
 pub use cpu_time::meter_cpu;
-pub use declared::{DeclarationError, DeclaredSettings};
+pub use declared::{DeclarationError, DeclaredSettings, declared_methods};
 pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
 pub use guest::InstanceInfo;
 pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHandler};

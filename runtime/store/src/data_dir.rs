@@ -94,6 +94,15 @@ impl DataDir {
         Ok(DataDir { path: path.to_path_buf(), _lock: lock })
     }
 
+    /// Keeps nodes from starting on a directory until the returned file is closed. Writes nothing.
+    pub fn lock_for_reading(path: &Path) -> Result<Option<File>, DataDirError> {
+        let lock = File::open(path.join(LOCK_FILE)).ok();
+        match lock.as_ref().map(File::try_lock_shared) {
+            Some(Err(TryLockError::WouldBlock)) => Err(DataDirError::InUse(path.to_path_buf())),
+            _ => Ok(lock),
+        }
+    }
+
     pub fn path(&self) -> &Path {
         &self.path
     }

@@ -18,7 +18,8 @@
 //! Numbers in keys are big-endian, so that they sort; all others are little-endian.
 //!
 //! In reading order: `error`, `summary`, `large`. `engine`, `segments`, `open` and `replacement` open or
-//! create a database. [`legacy`] reads the shard state that earlier releases stored in sled.
+//! create a database, and `spare_copy` repairs it.
+//! [`legacy`] reads the shard state that earlier releases stored in sled.
 
 mod engine;
 mod error;
@@ -27,6 +28,7 @@ pub mod legacy;
 mod open;
 mod replacement;
 mod segments;
+mod spare_copy;
 mod summary;
 
 use std::fs::File;
@@ -39,6 +41,7 @@ use bytes::Bytes;
 use rustix::fs::FallocateFlags;
 use rustix::io::Errno;
 
+use self::spare_copy::SpareCopy;
 use crate::descriptors::open_with_retry;
 use engine::{SledHandle, write};
 pub use error::DbError;
@@ -97,6 +100,7 @@ impl Db {
         run_sled(dir, "write", || sled.insert(SUMMARY_KEY, next.encode()))?;
         *summary = next;
         sync(dir, sled)?;
+        SpareCopy::of(dir, sled, summary.checkpoints)?.write(dir)?;
         Ok(summary.checkpoints)
     }
 

@@ -15,6 +15,7 @@
 //! - `read` and `transaction` are the interface for rows, and `row_cache` speeds up repeated reads.
 //! - `policy` selects runs to merge, and `compaction` merges them.
 //! - `rewrite` removes unused or damaged blocks from a table, and `scrub` looks for damage.
+//! - `salvage` reads a store without changing it, and `reconstruct` replaces its lost manifest.
 
 mod compaction;
 mod layout;
@@ -23,10 +24,12 @@ mod manifest;
 mod merge;
 mod policy;
 mod read;
+mod reconstruct;
 mod reserve;
 mod rewrite;
 mod row_cache;
 mod run_writer;
+mod salvage;
 mod scrub;
 mod table;
 mod transaction;
@@ -49,6 +52,9 @@ use table::{Disposal, TableDir, TableFile};
 
 pub use merge::Direction;
 pub use read::Scan;
+pub use reconstruct::{RunFormat, RunSummary};
+pub use reserve::release_for_startup;
+pub use salvage::{SalvagedStore, TableCondition, TableReport};
 pub use scrub::Scrub;
 pub use table::open_tables_max;
 pub use transaction::Transaction;

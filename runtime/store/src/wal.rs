@@ -6,7 +6,7 @@
 //! is distinguished from damage.
 //!
 //! In reading order: `record`, `format`, `segment`, `entries`, `index`, `recovery`, `core`, `writer`,
-//! `cleaner`, `ticket`.
+//! `cleaner`, `ticket`. `salvage` reads a damaged log.
 
 mod cleaner;
 mod core;
@@ -17,6 +17,7 @@ mod group;
 mod index;
 mod record;
 mod recovery;
+mod salvage;
 mod segment;
 mod slots;
 mod ticket;
@@ -41,6 +42,7 @@ use writer::WalWriter;
 pub use error::WalError;
 pub use group::WriteGroup;
 pub use record::{LogId, Record};
+pub use salvage::SalvagedWal;
 pub use slots::FIRST_RESERVED_SLOT;
 pub use ticket::{WalProgress, WriteSeq, WriteTicket};
 pub use writer::SKIPS_FDATASYNC;
@@ -63,6 +65,14 @@ impl Default for WalOptions {
     fn default() -> WalOptions {
         WalOptions { segment_bytes: 16 << 20, queue_bytes_max: 4 << 20, cache_bytes_max: 48 << 20 }
     }
+}
+
+/// A node's own record of its log.
+#[derive(Clone, Copy, Debug)]
+pub struct KnownLog {
+    pub disk: DiskId,
+    /// The log has been opened at least this often.
+    pub boot: Boot,
 }
 
 /// The result of opening the log.
@@ -155,23 +165,34 @@ impl Wal {
     ///
     /// [`WalError::Damaged`] and [`WalError::NewerVersion`] leave the directory unchanged.
     pub fn open(dir: &Path, options: WalOptions) -> Result<(Wal, RecoveryReport), WalError> {
-        Wal::open_after(dir, options, Boot(0))
+        Wal::open_after(dir, options, Boot(0), None)
     }
 
     /// Like [`Wal::open`], but continues the boot count of an earlier log that was lost, because boot
-    /// numbers must never repeat.
+    /// numbers must never repeat. `known` replaces damaged headers, and reveals a copy from an earlier boot.
     pub fn open_after(
         dir: &Path,
         options: WalOptions,
         earlier: Boot,
+        known: Option<KnownLog>,
     ) -> Result<(Wal, RecoveryReport), WalError> {
         options.check()?;
         let create_result = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
         create_result.map_err(WalError::io("create", dir))?;
-        let recovered_wal = match recovery::recover(dir)? {
+        let expected = known
+            .map(|KnownLog { disk, .. }| segment::ExpectedHeader { disk, file_bytes: options.segment_bytes });
+        let recovered_wal = match recovery::recover(dir, expected)? {
             Some(recovered_wal) => recovered_wal,
             None => create(dir, &options)?,
         };
+        if known.is_some_and(|known| {
+            known.disk == recovered_wal.disk && slots::boot(&recovered_wal.index) < known.boot
+        }) {
+            let detail =
+                "the log ends before the node's last start, so it is an old copy or lacks its newest file"
+                    .to_owned();
+            return Err(WalError::Damaged { file: dir.to_owned(), offset: recovered_wal.end, detail });
+        }
         let boot = Boot(slots::boot(&recovered_wal.index).max(earlier).0 + 1);
         let recovery = RecoveryReport {
             disk: recovered_wal.disk,

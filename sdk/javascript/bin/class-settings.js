@@ -6,7 +6,6 @@ import { parse } from "acorn";
 
 import { marker } from "../src/entry/description.js";
 
-const SECTION = "shardloom-settings";
 /** The global in which `tolerant` collects the errors that it skips. */
 const SKIPPED = "globalThis.__shardloomSkipped";
 const NEEDS_DEPLOYMENT = "decorators and settings cannot depend on configuration values. Without those, top-level code failed with";
@@ -17,7 +16,7 @@ const RETHROW = `if (${SKIPPED}) error.message += " (${NEEDS_DEPLOYMENT} " + ${S
  * Returns the description that `leaveDescription` left in a component, if there is one.
  *
  * @param {Uint8Array} component
- * @returns {{ name: string, settings: object, helpers: string[] } | undefined}
+ * @returns {{ name: string, settings: object, helpers: string[], methods: string[] } | undefined}
  */
 export function descriptionIn(component) {
   const bytes = Buffer.from(component.buffer, component.byteOffset, component.length);
@@ -35,14 +34,22 @@ export function descriptionIn(component) {
 const leb128 = (value) => (value < 0x80 ? [value] : [(value & 0x7f) | 0x80, ...leb128(value >>> 7)]);
 
 /**
- * Appends the custom section.
+ * @param {string} name
+ * @param {object} value
+ */
+function customSection(name, value) {
+  const content = Buffer.concat([Buffer.from([name.length]), Buffer.from(name + JSON.stringify(value))]);
+  return Buffer.concat([Buffer.from([0, ...leb128(content.length)]), content]);
+}
+
+/**
+ * Appends the custom sections.
  *
  * @param {Uint8Array} component
- * @param {object} settings
+ * @param {{ settings: object, methods: string[] }} description
  */
-export function withSettings(component, settings) {
-  const content = Buffer.concat([Buffer.from([SECTION.length]), Buffer.from(SECTION + JSON.stringify(settings))]);
-  return Buffer.concat([component, Buffer.from([0, ...leb128(content.length)]), content]);
+export function withDeclarations(component, { settings, methods }) {
+  return Buffer.concat([component, customSection("shardloom-methods", methods), customSection("shardloom-settings", settings)]);
 }
 
 /**

@@ -18,7 +18,7 @@ import { componentize } from "componentize-qjs";
 import { WIDTH } from "../src/stack.js";
 import { FOUND } from "../src/starting.js";
 import { SDK, survey } from "./bundle.js";
-import { descriptionIn, unusedMethods, withSettings } from "./class-settings.js";
+import { descriptionIn, unusedMethods, withDeclarations } from "./class-settings.js";
 
 const USAGE = "usage: shardloom-componentize HANDLER --out FILE [--wit DIR] [--minify]";
 const DEFERRED = "in top-level code, so all top-level code will run each time an instance starts instead of once at build time";
@@ -77,7 +77,7 @@ async function built(source, { wit, minify }) {
   // A module can import a class and still export another handler.
   if (description === undefined) return component;
   unusedMethods(description, code).forEach(note);
-  return withSettings(component, description.settings);
+  return withDeclarations(component, description);
 }
 
 /** Builds a handler; a second time where the first build has found something outside of its functions. */

@@ -46,6 +46,7 @@ test("the component declares the settings of its class, even if top-level code n
     const { stderr } = await promisify(execFile)(process.execPath, [join(SDK, "bin/componentize.js"), source, "--out", output, "--minify"]);
     assert.match(stderr, /forgotten is never called: put @call/);
     const component = readFileSync(output, "latin1");
+    assert.ok(component.includes('shardloom-methods["view","remind","stop"]'));
     assert.deepEqual(JSON.parse(component.split("\x12shardloom-settings").at(-1)), {
       state_scope: "object",
       read_only: ["view"],

@@ -1,5 +1,6 @@
-/* Preloaded into a node: the 4 KiB at BAD_OFFSET of the file BAD_FILE are unreadable. BAD_FILE is a hard link, so
-   the sector stays with the inode, as on a disk. Each failed read creates the directory BAD_EVIDENCE. */
+/* Preloaded into a node: 4 KiB of the file BAD_FILE are unreadable. Their offset is the size of the file BAD_OFFSET.
+   BAD_FILE is a hard link, so the sector stays with the inode, as on a disk. Each failed read creates the directory
+   BAD_EVIDENCE. */
 
 #define _GNU_SOURCE
 #include <errno.h>
@@ -18,11 +19,12 @@ static ssize_t readable_bytes(int file, off_t offset, size_t count)
     const char *evidence = getenv("BAD_EVIDENCE");
     struct stat actual;
     struct stat bad;
+    struct stat start;
     if (!path || !sector || !evidence || fstat(file, &actual) != 0 || stat(path, &bad) != 0 ||
-        actual.st_ino != bad.st_ino || actual.st_dev != bad.st_dev) {
+        actual.st_ino != bad.st_ino || actual.st_dev != bad.st_dev || stat(sector, &start) != 0) {
         return (ssize_t)count;
     }
-    off_t distance = strtol(sector, NULL, 10) - (offset < 0 ? lseek(file, 0, SEEK_CUR) : offset);
+    off_t distance = start.st_size - (offset < 0 ? lseek(file, 0, SEEK_CUR) : offset);
     if (distance > -SECTOR_BYTES && distance <= 0) {
         mkdir(evidence, S_IRWXU);
         errno = EIO;

@@ -195,6 +195,12 @@ impl Cluster {
         &self.network
     }
 
+    /// Gives a stopped node the addresses that the node with `unused_index` would have.
+    pub fn change_addresses(&mut self, index: usize, unused_index: usize) -> Result<()> {
+        self.nodes[index].addresses = self.network.addresses(unused_index)?;
+        Ok(())
+    }
+
     /// Returns a node's mount, so that the caller can replace it.
     pub(crate) fn mount_mut(&mut self, index: usize) -> &mut Option<Mount> {
         &mut self.mounts[index]

@@ -60,7 +60,24 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
             "cluster",
         ],
     ),
-    ("runtime/shardloom", &["protocol", "api", "threads", "transport", "host", "cluster", "cli", "node"]),
+    (
+        "runtime/shardloom",
+        &[
+            "sharding",
+            "objects",
+            "control",
+            "store",
+            "backup",
+            "protocol",
+            "api",
+            "threads",
+            "transport",
+            "host",
+            "cluster",
+            "cli",
+            "node",
+        ],
+    ),
 ];
 
 /// Reports heavy libraries that are used outside their designated crate.

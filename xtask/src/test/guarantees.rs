@@ -15,7 +15,8 @@ pub(super) const TESTS: &[&str] = &[
     "timers::timers_fire_once_despite_crashes",
     // A procedure that copies data loses no write.
     "fences::no_write_commits_after_a_fence",
-    "fences::changing_the_shard_function_loses_no_write",
+    "procedures::data::change_the_shard_function",
+    "procedures::data::salvage_a_node",
     // A rolling upgrade fails no call and loses no state.
     "upgrades::rolling_upgrade_fails_no_call",
     "upgrades::stored_state::survives_rolling_upgrade",

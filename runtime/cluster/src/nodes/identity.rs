@@ -10,6 +10,7 @@ use std::sync::Arc;
 use parking_lot::{Mutex, MutexGuard};
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{Boot, ClusterId, DiskId, NodeId};
+use shardloom_store::wal::KnownLog;
 use shardloom_store::{DataDir, Db, DiskSpace, Table};
 use shardloom_transport::{Credentials, NodeCertificates, NodeIdentity, NodeKey, pem_fingerprint};
 
@@ -23,6 +24,9 @@ const KEY_PEERS: &[u8] = b"peers";
 const RESERVED_BYTES: u64 = 4 << 20;
 
 const KEY_BOOT: &[u8] = b"boot";
+/// The last boot on the node's own logs. Unlike [`KEY_BOOT`], it ignores starts on a replacement that was
+/// never adopted.
+const KEY_LOG_BOOT: &[u8] = b"log-boot";
 /// The disk with which the node rejoined after losing its logs. Present until the node sees the rejoin in the
 /// control log.
 const KEY_REJOINED: &[u8] = b"taken-anew";
@@ -130,7 +134,11 @@ impl IdentityStore {
 
     /// Returns the last known boot. It must never be reused, even if the log that counts boots is lost.
     pub fn last_boot(&self) -> Boot {
-        let stored_bytes = self.table.get_large(KEY_BOOT).ok().flatten();
+        self.read_boot(KEY_BOOT)
+    }
+
+    fn read_boot(&self, key: &[u8]) -> Boot {
+        let stored_bytes = self.table.get_large(key).ok().flatten();
         Boot(stored_bytes.and_then(|bytes| bytes.first_chunk().copied()).map_or(0, u64::from_le_bytes))
     }
 
@@ -149,6 +157,9 @@ impl IdentityStore {
             result => result?,
         }
         self.table.put_large(KEY_BOOT, &boot.0.to_le_bytes())?;
+        if self.record.disk == disk {
+            self.table.put_large(KEY_LOG_BOOT, &boot.0.to_le_bytes())?;
+        }
         if self.record.disk == NO_DISK {
             self.record.disk = disk;
             self.save()?;
@@ -185,6 +196,12 @@ impl IdentityStore {
         self.table.remove_large(KEY_REJOINED)?;
         self.db.checkpoint()?;
         Ok(())
+    }
+
+    /// Returns the logs that this node last used.
+    pub(crate) fn known_log(&self) -> Option<KnownLog> {
+        (self.record.disk != NO_DISK)
+            .then(|| KnownLog { disk: self.record.disk, boot: self.read_boot(KEY_LOG_BOOT) })
     }
 
     pub fn node(&self) -> NodeId {

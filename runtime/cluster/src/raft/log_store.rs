@@ -20,6 +20,7 @@ use openraft::{AnyError, EntryPayload, OptionalSend, RaftLogReader, StorageError
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shardloom_sharding::ids::NodeId;
+use shardloom_store::wal::SalvagedWal;
 use shardloom_store::{LogId as WalLog, Record, Wal};
 use tokio::task::JoinSet;
 
@@ -122,6 +123,11 @@ fn encode<T: Serialize>(magic: [u8; 4], version: u8, value: &T) -> LogResult<Byt
 pub(crate) fn encode_entry(entry: &Entry) -> LogResult<Bytes> {
     let version_offset = u8::try_from(level_of(entry).0 - 1).unwrap_or(u8::MAX);
     encode(ENTRY_MAGIC, VERSION.saturating_add(version_offset), entry)
+}
+
+/// Returns a salvaged entry of the control log, if it is intact.
+pub(crate) fn salvaged_entry(wal: &SalvagedWal, index: u64) -> Option<Entry> {
+    decode(ENTRY_MAGIC, &wal.entry(WalLog::CONTROL, wal_index(index))?).ok()
 }
 
 /// Encodes a vote or log position for a register.

@@ -22,6 +22,7 @@ pub use applied::{AppliedEvent, AppliedState, SharedAppliedState};
 pub use config::{Entry, LogId, Raft, RaftMetrics, RaftTiming, TypeConfig};
 pub use heartbeats::HeartbeatLedger;
 pub use log_store::LogStore;
+pub(crate) use log_store::salvaged_entry;
 #[cfg(test)]
 pub(crate) use log_store::{encode_entry, encode_register};
 pub(crate) use network::transfer_time;

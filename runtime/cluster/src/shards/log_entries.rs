@@ -103,7 +103,7 @@ pub(crate) fn encode(entry: &Entry) -> Bytes {
 }
 
 /// Decodes an entry's stamp and batch.
-fn decode(bytes: &Bytes) -> Option<(Epoch, Option<Bytes>)> {
+pub(crate) fn decode(bytes: &Bytes) -> Option<(Epoch, Option<Bytes>)> {
     let header = bytes.get(..HEADER_BYTES)?;
     let batch = match header[..3] {
         [MAGIC, VERSION, KIND_BARRIER] if bytes.len() == HEADER_BYTES => None,

@@ -4,7 +4,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use shardloom_sharding::ids::Boot;
+use shardloom_store::state::release_for_startup;
 use shardloom_store::{
     DataDir, DataDirError, DiskSpace, RecoveryReport, SpaceWatermarks, Wal, WalError, WalOptions,
 };
@@ -50,27 +50,33 @@ impl NodeStorage {
         marks: SpaceWatermarks,
     ) -> Result<NodeStorage, ClusterError> {
         let dir = DataDir::open(data)?;
-        let mark = FormatMark::open(data)?;
+
         let space = DiskSpace::open(data, marks).map_err(|source| DataDirError::Io {
             step: "check free disk space for",
             path: data.to_path_buf(),
             source,
         })?;
+        release_for_startup(&dir.join(state::NAME), &space);
+        let mark = FormatMark::open(data)?;
         let mut identity = IdentityStore::open(&dir, &space)?;
-        let earlier = identity.last_boot();
-        let (wal, recovery) = match open_wal(&dir, &wal, earlier) {
+        let open_wal =
+            || Wal::open_after(&dir.join(WAL), wal.clone(), identity.last_boot(), identity.known_log());
+        let (wal, recovery) = match open_wal() {
             Err(damage @ WalError::Damaged { .. }) if identity.has_peers() => {
                 let aside = dir.move_aside(WAL)?;
                 tracing::error!(target: LOG_TARGET,
                     %damage, put_aside = %aside.display(),
                     "the write-ahead log is damaged; treating it as lost"
                 );
-                open_wal(&dir, &wal, earlier)?
+                open_wal()?
             }
             result => result?,
         };
         if recovery.torn_bytes > 0 {
             tracing::warn!(target: LOG_TARGET, bytes = recovery.torn_bytes, "truncated the torn tail of the write-ahead log");
+        }
+        if identity.known_log().is_none() && !wal.logs().is_empty() {
+            return Err(ClusterError::IdentityLost);
         }
         let logs = identity.start(recovery.disk, recovery.boot)?;
         Ok(NodeStorage { dir, space, mark, wal, recovery, identity, logs })
@@ -107,8 +113,4 @@ impl NodeStorage {
         )?;
         Ok(OpenedStorage { storage: self, snapshots, state })
     }
-}
-
-fn open_wal(dir: &DataDir, options: &WalOptions, earlier: Boot) -> Result<(Wal, RecoveryReport), WalError> {
-    Wal::open_after(&dir.join(WAL), options.clone(), earlier)
 }

@@ -157,6 +157,7 @@ async fn damaged_snapshot_is_fetched_from_peer() {
     assert!(!magics.is_empty(), "the node has no snapshot");
     magics.into_iter().for_each(|offset| bytes[offset + 20] ^= 16);
     std::fs::write(&file, bytes).unwrap();
+    std::fs::remove_file(file.with_file_name("copy")).unwrap();
 
     cluster.restart(2).await;
     assert_eq!(cluster.handle(2).stats().control.workloads, 1);

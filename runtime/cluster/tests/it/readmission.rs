@@ -33,7 +33,7 @@ async fn truncate_control_log(data: &Path, voters: usize, is_readmitted: bool) {
     let space = DiskSpace::open(data, SpaceWatermarks { low_bytes: 0, high_bytes: 0 }).unwrap();
     let mut identity = IdentityStore::open(&dir, &space).unwrap();
     let (wal, recovery) =
-        Wal::open_after(&dir.join("wal"), WalOptions::default(), identity.last_boot()).unwrap();
+        Wal::open_after(&dir.join("wal"), WalOptions::default(), identity.last_boot(), None).unwrap();
     assert_eq!(identity.start(recovery.disk, recovery.boot).unwrap(), LogStatus::Kept);
     let mut log = LogStore::new(wal.clone(), Arc::new(OutdatedSignal::default()));
     let entries = log.try_get_log_entries(0..).await.unwrap();

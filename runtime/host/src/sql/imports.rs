@@ -4,11 +4,13 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
+use shardloom_objects::sql_pages::{PAGE_BYTES, Page, PageFile};
+use shardloom_objects::transaction::Transaction;
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
 use super::error::ERROR;
+use super::lexer::tokenize;
 use super::{SqlError, SqlResult, SqlValue, Statement};
 
 /// Bytes of SQLite's file header that are reserved, and that SQLite never reads. A mark there is invisible to
@@ -24,6 +26,33 @@ pub fn set_import_mark(first_page: &mut Page) {
 
 pub fn clear_import_mark(first_page: &mut Page) {
     first_page[MARK_RANGE].fill(0);
+}
+
+/// Returns whether an operator's write must leave the mark: it may load a dump into a new database, or
+/// rebuild a marked one.
+pub fn needs_import_mark(transaction: &Transaction, key: &str) -> wasmtime::Result<bool> {
+    let (file, first_page) = read_first_page(transaction, key)?;
+    Ok(file.page_count() == 0 || first_page[MARK_RANGE] == *MARK)
+}
+
+/// Marks the object's database, if it has one.
+pub fn write_import_mark(transaction: &mut Transaction, key: &str) -> wasmtime::Result<()> {
+    let (mut file, mut first_page) = read_first_page(transaction, key)?;
+    let Some(stamp) = file.stamp().filter(|_| file.page_count() > 0) else { return Ok(()) };
+    set_import_mark(&mut first_page);
+    file.write(transaction, 1, &first_page)?.map_err(rejected)?;
+    file.flush(transaction, !stamp)?.map_err(rejected)
+}
+
+fn read_first_page(transaction: &Transaction, key: &str) -> wasmtime::Result<(PageFile, Page)> {
+    let file = PageFile::open(transaction, key)?.map_err(rejected)?;
+    let mut page = [0; PAGE_BYTES];
+    file.read(transaction, 1, &mut page)?;
+    Ok((file, page))
+}
+
+fn rejected(rejection: impl std::fmt::Debug) -> wasmtime::Error {
+    wasmtime::Error::msg(format!("cannot mark the database as imported: {rejection:?}"))
 }
 
 /// Fails if the database is imported, and the scripts would change a table that has rows.
@@ -55,8 +84,8 @@ pub(super) async fn check(
         if !connection.run(Statement::new(&probe), 0, scope).await?.is_ok_and(|result| result.rows.is_empty())
         {
             let message = format!(
-                "this database was imported without a migration history, and the migrations would change the \
-                 rows of {table}. Record how many of them the file already has, which may be 0: \
+                "an operator created this database without a migration history, and the migrations would \
+                 change the rows of {table}. Record how many of them it already has, which may be 0: \
                  `shardloom sql WORKLOAD KEY --mark-applied COUNT`"
             );
             return Ok(Err(SqlError::new(ERROR, message)));
@@ -88,37 +117,6 @@ fn changed_tables(sql: &str) -> BTreeSet<String> {
             _ => table.to_owned(),
         })
         .collect()
-}
-
-/// Splits SQL into words and quoted texts. Omits comments, punctuation and schema names.
-fn tokenize(mut sql: &str) -> Vec<&str> {
-    let is_word =
-        |character: char| character.is_alphanumeric() || "_$".contains(character) || !character.is_ascii();
-    let mut tokens = Vec::new();
-    while let Some(first) = sql.chars().next() {
-        let through =
-            |start: usize, end: &str| sql[start..].find(end).map_or(sql.len(), |at| start + at + end.len());
-        let length = match first {
-            _ if sql.starts_with("--") => through(2, "\n"),
-            _ if sql.starts_with("/*") => through(2, "*/"),
-            '[' => through(1, "]"),
-            '"' | '\'' | '`' => {
-                let mut end = 0;
-                while sql[end..].starts_with(first) {
-                    end = through(end + 1, &sql[..1]);
-                }
-                end
-            }
-            _ => sql.find(|character| !is_word(character)).unwrap_or(sql.len()).max(1),
-        };
-        if first == '.' {
-            tokens.pop();
-        } else if is_word(first) || "[\"'`".contains(first) {
-            tokens.push(&sql[..length]);
-        }
-        sql = &sql[length..];
-    }
-    tokens
 }
 
 #[cfg(test)]

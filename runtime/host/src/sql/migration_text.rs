@@ -2,6 +2,8 @@
 
 use shardloom_protocol::digest::Digest;
 
+use super::lexer::with_line_feeds;
+
 /// The words with which tools introduce a section that reverts a migration.
 const DOWN_WORDS: [&str; 6] = ["down", "downs", "downgrade", "undo", "rollback", "revert"];
 const UP_WORDS: [&str; 3] = ["up", "ups", "upgrade"];
@@ -51,12 +53,7 @@ fn starts_section(line: &str, direction: &str) -> bool {
 /// Returns the statements to run, on their original lines. Fails if SQL follows a comment that may or may not
 /// start a down section.
 pub(super) fn executable(normalized: &str) -> Result<String, String> {
-    // In SQLite, only a line feed ends a comment.
-    let script = if normalized.trim().contains('\n') {
-        normalized.to_owned()
-    } else {
-        without_down_sections(&normalized.replace('\r', "\n"))
-    };
+    let script = without_down_sections(&with_line_feeds(normalized));
     let is_up =
         |line: &str| Marker::parse(line, &UP_WORDS).is_some_and(|marker| marker.is_bare || marker.is_label);
     let has_up_section = script.lines().any(is_up);

@@ -61,7 +61,7 @@ impl FrozenShard {
 }
 
 /// Rekeys a row by its workload's name. Returns `None` if its state was deleted.
-fn by_name(erasures: &Erasures, row: StateRow) -> Option<StateRow> {
+pub fn by_name(erasures: &Erasures, row: StateRow) -> Option<StateRow> {
     let Ok((namespace, key)) = row.split_key() else { return Some(row) };
     let owner = erasures.owner(namespace)?;
     if owner == namespace {

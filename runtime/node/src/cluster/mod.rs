@@ -44,17 +44,19 @@ use crate::view::{View, capture};
 pub struct ClusterClient {
     handle: ClusterHandle,
     changed: watch::Receiver<u64>,
+    /// The HTTP address that this process advertises.
+    http_address: Option<String>,
     /// The cached view, and the change count at which it was captured.
     view: Mutex<(u64, Arc<View>)>,
 }
 
 impl ClusterClient {
     /// The node must already have applied its cluster's bootstrap entry.
-    pub fn new(handle: ClusterHandle) -> ClusterClient {
+    pub fn new(handle: ClusterHandle, http_address: Option<String>) -> ClusterClient {
         let view_changes = handle.serving().changed();
         let generation = *view_changes.borrow();
-        let view = Arc::new(capture::snapshot(&handle, None));
-        ClusterClient { handle, changed: view_changes, view: Mutex::new((generation, view)) }
+        let view = Arc::new(capture::snapshot(&handle, http_address.as_deref(), None));
+        ClusterClient { handle, http_address, changed: view_changes, view: Mutex::new((generation, view)) }
     }
 
     /// Returns the applied control state and this node's status. Every request calls this.
@@ -63,7 +65,8 @@ impl ClusterClient {
         let mut view = self.view.lock();
         if view.0 != now {
             // The count was read first, so a concurrent change causes a new capture next time.
-            *view = (now, Arc::new(capture::snapshot(&self.handle, Some(&view.1))));
+            *view =
+                (now, Arc::new(capture::snapshot(&self.handle, self.http_address.as_deref(), Some(&view.1))));
         }
         view.1.clone()
     }

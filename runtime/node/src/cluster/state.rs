@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::frozen::{FrozenShard, to_state_error};
+use crate::problem::Code;
 
 /// How long a read or write outside a call may wait for its commit. It is longer than a handover.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -200,6 +201,9 @@ pub enum ShardWriteError {
     /// The writes exceed a limit.
     #[error("{0}")]
     TooLarge(String),
+    /// A query or a read-only method tried to write.
+    #[error("{0}")]
+    ReadOnly(String),
     /// This node's disk is full.
     #[error("the disk of the shard's owner is full: free disk space on that node")]
     DiskFull {
@@ -220,6 +224,19 @@ pub enum ShardWriteError {
     /// The state cannot be read.
     #[error("{0}")]
     State(String),
+}
+
+impl ShardWriteError {
+    /// Returns the outcome and the reason if this error uses up an attempt of a timer or a message.
+    pub(crate) fn as_failed_attempt(&self) -> Option<(Code, &String)> {
+        match self {
+            ShardWriteError::TooLarge(reason) | ShardWriteError::NoReceiver(reason) => {
+                Some((Code::GuestLimit, reason))
+            }
+            ShardWriteError::ReadOnly(reason) => Some((Code::Failed, reason)),
+            _ => None,
+        }
+    }
 }
 
 impl From<StateError> for ShardWriteError {

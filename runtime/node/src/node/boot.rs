@@ -126,7 +126,13 @@ async fn run_until_shutdown(
     let metrics = Arc::new(metrics);
     let space = handle.space().clone();
     handle.peers().net().share_threads(CallThreads::current())?;
-    let client = Arc::new(ClusterClient::new(handle));
+    let http_address = match &discovery_result {
+        Some(discovery_result) => {
+            discovery_result.advertised_address(config.http_address(), config.listen.http)
+        }
+        None => config.http_address(),
+    };
+    let client = Arc::new(ClusterClient::new(handle, Some(http_address)));
     let server =
         NodeServer::new(client.clone(), host, metrics.clone(), config.limits.clone(), config.timings.clone());
     let _ = server.http.set(config.http.clone());

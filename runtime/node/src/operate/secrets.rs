@@ -118,6 +118,7 @@ async fn replicate_keys(server: &NodeServer, keys: Vec<SecretKey>) -> Result<(),
 /// Fetches the keys that this node lacks and deletes unused ones, as the view changes.
 pub async fn sync_keys(server: &NodeServer) {
     let (secrets, mut view_changes) = (server.guests.secrets(), server.cluster.changed());
+    let mut reported_count = 0;
     let mut unused_since: BTreeMap<u64, Instant> = BTreeMap::new();
     loop {
         let view = server.cluster.view();
@@ -127,6 +128,13 @@ pub async fn sync_keys(server: &NodeServer) {
             let missing_ids = secrets.missing(needed_ids.iter().copied());
             if !missing_ids.is_empty() {
                 secrets.fetch(missing_ids).await;
+                let count = secrets.missing(needed_ids.iter().copied()).len();
+                if count > std::mem::replace(&mut reported_count, count) {
+                    tracing::warn!(
+                        count,
+                        "no live node has the encryption keys of some secrets; their workloads cannot run"
+                    );
+                }
             }
             let now = Instant::now();
             let surplus: BTreeSet<u64> = secrets.keys().ids().difference(&needed_ids).copied().collect();

@@ -11,6 +11,7 @@ use shardloom_protocol::workload::WorkloadSpec;
 use super::deploy::differences::differences;
 use super::deploy::{activation, commit};
 use crate::access::AuthorizedAction;
+use crate::operate::deploy::removed_methods;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::workload_locks::WorkloadChange;
@@ -27,6 +28,8 @@ pub struct VersionChangeOutcome {
     pub canary: Option<u64>,
     /// Differences from the previously current version.
     pub differences: Vec<Difference>,
+    /// Warnings for the user.
+    pub notes: Vec<String>,
     /// Control log index at which the change took effect.
     pub since: u64,
 }
@@ -112,6 +115,7 @@ async fn commit_change(
             before: workload.version,
             canary: workload.canary.as_ref().map(|canary| canary.workload.version),
             differences,
+            notes: removed_methods::warnings(server, workload, target.unwrap_or(&workload.spec)).await,
             since: receipt.index,
         }),
         other => Err(Problem::new(

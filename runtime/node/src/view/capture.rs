@@ -18,7 +18,7 @@ use crate::config::node_name;
 /// Captures the current view. The node must have applied its cluster's bootstrap entry.
 ///
 /// The new view shares the shard map of the `previous` one if no shard has changed.
-pub(crate) fn snapshot(cluster: &ClusterHandle, previous: Option<&View>) -> View {
+pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, previous: Option<&View>) -> View {
     let status = cluster.status().read();
     let lease_live = cluster.serving().lease_live();
     let applied = cluster.applied().read();
@@ -28,8 +28,13 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, previous: Option<&View>) -> View
     };
     let leader = status.leader.map(|(node, _)| node);
     let voters: BTreeSet<NodeId> = applied.membership.membership().voter_ids().collect();
-    let members: BTreeMap<NodeId, Member> =
+    let mut members: BTreeMap<NodeId, Member> =
         state.members.keys().map(|node| (*node, member(state, *node, leader, &voters, &status))).collect();
+    // The control state learns a new address later. If this node runs on a copy of a data directory, the old
+    // one would send clients to the original.
+    if let (Some(member), Some(address)) = (members.get_mut(&cluster.me()), http_address) {
+        address.clone_into(&mut member.http);
+    }
     let mut full_nodes = status.full.clone();
     if cluster.space().is_full() {
         full_nodes.insert(cluster.me());

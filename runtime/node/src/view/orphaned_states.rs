@@ -23,7 +23,8 @@ pub(crate) fn warning(shards: &[ShardId]) -> Option<String> {
             "the state of {} shard(s) is damaged on this node's disk, and no other node has a replica \
              ({}{suffix}). These shards are unavailable, but nothing was deleted. Put back any file that \
              the log names, restore a backup into a new cluster, or recover the remaining data with \
-             `shardloom repair shards`",
+             `shardloom repair shards`. Before a repair, stop the node and run `shardloom salvage`, which may \
+             still find the lost rows in the write-ahead log",
             shards.len(),
             shard_names.join(", ")
         )

@@ -17,7 +17,7 @@ async fn get_is_read_only_query() {
         let reply = query(&client, &key, "get").await;
         assert_eq!((reply.text(), reply.header("cache-control")), ("1", "no-store"));
         assert_eq!(query(&client, &key, "who").await.text(), "nobody");
-        let rejection = query(&client, &key, "move").await.problem(500, "guest-limit", "rolled-back");
+        let rejection = query(&client, &key, "move").await.problem(422, "failed", "rolled-back");
         assert!(rejection["detail"].as_str().unwrap().contains("with POST"), "{rejection}");
     }
     assert_eq!(call(&cluster.client(0), &key, "move", "").await, "1");

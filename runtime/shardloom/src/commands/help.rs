@@ -26,7 +26,7 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ("Monitor", &["status", "health", "top", "logs", "events", "audit"]),
     ("Manage the cluster", &["node", "nodes", "endpoints", "settings", "step-down"]),
     ("Place shards", &["shards", "why", "plan", "rebalance", "weigher", "shard-function"]),
-    ("Back up and recover", &["backup", "backups", "restore", "operations", "repair"]),
+    ("Back up and recover", &["backup", "backups", "restore", "operations", "repair", "salvage"]),
     ("Access and setup", &["login", "token", "certificates", "completion"]),
 ];
 

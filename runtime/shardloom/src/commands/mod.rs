@@ -9,6 +9,7 @@ mod node;
 mod node_config;
 mod node_environment;
 mod repair;
+mod salvage;
 
 use std::process::ExitCode;
 
@@ -16,6 +17,7 @@ use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use shardloom::operate::rescue_token;
 use shardloom_cli::{Command as Client, Global, client_error, output, terminal};
 use shardloom_cluster::ClusterError;
+use shardloom_store::EXIT_DAMAGED;
 
 /// The package version, followed by the commit if `build.rs` found one.
 const VERSION: &str = env!("VERSION_WITH_COMMIT");
@@ -38,6 +40,7 @@ enum Command {
     #[command(flatten)]
     Client(Box<Client>),
     Repair(repair::Repair),
+    Salvage(salvage::Salvage),
     /// Compiles one component in a bounded child of a node.
     #[command(name = "__compile", hide = true)]
     Compile,
@@ -56,6 +59,7 @@ pub(crate) fn run() -> ExitCode {
         Command::Node(node) => node.run(&global),
         Command::Health(health) => health.run(&global),
         Command::Repair(repair) => repair.run(&global),
+        Command::Salvage(salvage) => salvage.run(&global),
         Command::Client(command) => run_client(*command, &global),
         Command::Compile => return shardloom_host::compile_child_main(),
     };
@@ -63,11 +67,15 @@ pub(crate) fn run() -> ExitCode {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) if output::is_broken_pipe(&error) => ExitCode::SUCCESS,
         Err(error) => {
+            let code = exit_code(&error);
             output::print_final(match is_json {
                 true => client_error::as_json(&error).to_string(),
+                false if code == ExitCode::from(EXIT_DAMAGED) => {
+                    format!("shardloom: {error:#}. {}", salvage::ADVICE)
+                }
                 false => format!("shardloom: {error:#}"),
             });
-            exit_code(&error)
+            code
         }
     }
 }

@@ -8,6 +8,8 @@ use shardloom_cli::Global;
 use shardloom_cli::repair::RepairShards;
 use shardloom_cluster::raft::StoppedNode;
 
+use super::salvage::check_data_directory;
+
 /// The data that may be lost when the Raft group is recovered from a single node.
 const CONTROL_LOSS: &str = "changes to deploys, members, settings and shard owners that the lost voters \
     committed but this node never received, and any later writes to shards whose owner changed that way";
@@ -66,6 +68,7 @@ impl Repair {
 
 impl Control {
     fn run(self, global: &Global) -> anyhow::Result<()> {
+        check_data_directory(&self.data)?;
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
         let (report, resume_index) = runtime.block_on(async {
             let stopped_node = StoppedNode::open(&self.data).await?;

@@ -8,6 +8,7 @@ use super::engine::{SEGMENT_BYTES, SledHandle, open, open_when_unlocked};
 use super::error::DbError;
 use super::replacement::{self, prepare_staging_dir, sync_parent};
 use super::segments;
+use super::spare_copy::SpareCopy;
 use super::summary::{DbSummary, RowCounters, SUMMARY_KEY};
 use super::{Db, DbInner, run_sled, verify_crc};
 use crate::sectors;
@@ -25,15 +26,33 @@ impl Db {
     /// is its purpose ("raft", "gossip"). It is stored in the database, so that directories cannot be mixed
     /// up. Blocks on disk I/O.
     ///
-    /// After [`DbError::Damaged`], the directory must be removed and rebuilt.
+    /// Damage is repaired from the second copy. [`DbError::Damaged`] means that this is damaged too.
     pub fn open(dir: &Path, name: &str) -> Result<Db, DbError> {
-        match Db::open_and_verify(dir, name) {
+        let result = Db::open_and_verify(dir, name).map_err(|error| match error {
             // sled reports failed reads and failed writes alike.
-            Err(DbError::Io { .. }) if has_unreadable_sector(dir) => {
-                Err(DbError::damaged(dir, "a sector is unreadable"))
+            DbError::Io { .. } if has_unreadable_sector(dir) => {
+                DbError::damaged(dir, "a sector is unreadable")
             }
-            result => result,
-        }
+            error => error,
+        });
+        let copy = SpareCopy::read(dir);
+        let is_newer = |copy: &SpareCopy| {
+            result.as_ref().map_or_else(DbError::is_damaged, |db| db.checkpoints() < copy.checkpoints)
+        };
+        let db = match copy {
+            Some(copy) if is_newer(&copy) => {
+                drop(result);
+                tracing::error!(dir = %dir.display(), "a database is damaged; rebuilding it from its second copy");
+                copy.restore(dir)?;
+                Db::open_and_verify(dir, name)?
+            }
+            Some(copy) if result.as_ref().is_ok_and(|db| db.checkpoints() == copy.checkpoints) => {
+                return result;
+            }
+            _ => result?,
+        };
+        SpareCopy::of(dir, &db.inner.sled, db.checkpoints())?.write(dir)?;
+        Ok(db)
     }
 
     fn open_and_verify(dir: &Path, name: &str) -> Result<Db, DbError> {
@@ -90,7 +109,6 @@ fn create(dir: &Path, staging_dir: &Path, name: &str) -> Result<(), DbError> {
 
 fn has_unreadable_sector(dir: &Path) -> bool {
     let mut entries = fs::read_dir(dir).into_iter().flatten().flatten();
-    entries.any(|entry| {
-        sectors::read_path(&entry.path()).is_ok_and(|contents| contents.first_unreadable.is_some())
-    })
+    entries
+        .any(|entry| sectors::read_path(&entry.path()).is_ok_and(|contents| !contents.unreadable.is_empty()))
 }

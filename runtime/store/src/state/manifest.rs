@@ -10,7 +10,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{ErrorKind, Write};
+use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,16 +19,15 @@ use serde::{Deserialize, Serialize};
 
 use super::GroupId;
 use super::layout::{Group, Layout, Run, Size, Slice};
-use super::table::{Disposal, GROUP_BYTES, TableDir, TableFile, TableInfo, full_key, is_damage};
+use super::table::{Disposal, GROUP_BYTES, TableDir, TableFile, TableInfo, full_key};
 use crate::data_dir::sync_dir;
 use crate::db::DbError;
 use crate::descriptors::open_with_retry;
 use crate::sectors;
 
 /// The first intact file is the manifest.
-const FILES: [&str; 2] = ["manifest", "manifest.copy"];
-pub(super) const LOST: &str = "neither `manifest` nor `manifest.copy` is intact. Put one of them back, or \
-                               restore a backup into a new cluster if no other node has the shards";
+pub(super) const FILES: [&str; 2] = ["manifest", "manifest.copy"];
+pub(super) const LOST: &str = "neither `manifest` nor `manifest.copy` is intact: put one of them back";
 const MAGIC: &[u8; 8] = b"SLOOMSTM";
 /// Covers the manifest and the tables. Newer versions are rejected.
 const FORMAT_VERSION: u32 = 1;
@@ -116,11 +115,9 @@ pub(super) fn read(tables: &Arc<TableDir>) -> Result<Option<Layout>, DbError> {
     let dir = tables.path();
     let mut files = Vec::new();
     for name in FILES {
-        match sectors::read_path(&dir.join(name)) {
-            Err(error) if error.kind() == ErrorKind::NotFound => {}
-            Err(error) if is_damage(&error) => files.push(Vec::new()),
-            contents => files.push(contents.map_err(DbError::io("read the manifest of", dir))?.bytes),
-        }
+        files.extend(
+            sectors::read_if_exists(&dir.join(name)).map_err(DbError::io("read the manifest of", dir))?,
+        );
     }
     if files.is_empty() {
         return Ok(None);

@@ -17,6 +17,17 @@ const RESERVE_BYTES: u64 = 64 << 20;
 /// The space that a claim leaves for the file system's own metadata, in bytes.
 const MARGIN_BYTES: u64 = 256 << 10;
 
+/// The space that a start needs for sled's snapshots and for small files, in bytes.
+const STARTUP_BYTES: u64 = 2 << 20;
+
+/// Releases enough of the reserve in `dir`, if there is one, for a node to start on a full disk.
+pub fn release_for_startup(dir: &Path, space: &DiskSpace) {
+    if dir.join(FILE).exists() {
+        // A later write reports the lack of space.
+        let _ = Reserve::open(dir, space).and_then(|reserve| reserve.claim(Purpose::Cleanup, STARTUP_BYTES));
+    }
+}
+
 /// The reason for a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Purpose {

@@ -136,7 +136,7 @@ fn replace_slice(group: &mut Group, table: &Arc<TableFile>, mut copy: Vec<Slice>
 }
 
 /// Returns the next intact data block, and advances `rest` past it.
-fn next_data_block(rest: &mut &[u8]) -> Option<DataBlock> {
+pub(super) fn next_data_block(rest: &mut &[u8]) -> Option<DataBlock> {
     loop {
         let start = rest.windows(MAGIC_BYTES.len()).position(|window| window == MAGIC_BYTES)?;
         let mut bytes = &rest[start..];
@@ -154,6 +154,6 @@ fn next_data_block(rest: &mut &[u8]) -> Option<DataBlock> {
     }
 }
 
-fn entries(block: &DataBlock) -> impl Iterator<Item = Entry> {
+pub(super) fn entries(block: &DataBlock) -> impl Iterator<Item = Entry> {
     block.iter().map(|item| item.materialize(block.as_slice()).into())
 }

@@ -169,8 +169,12 @@ impl TableDir {
         self.next_id.fetch_add(1, Ordering::Relaxed)
     }
 
+    pub(super) fn file_name(id: u64) -> String {
+        format!("{id}.{TABLE_EXTENSION}")
+    }
+
     pub(super) fn table_path(&self, id: u64) -> PathBuf {
-        self.path.join(format!("{id}.{TABLE_EXTENSION}"))
+        self.path.join(TableDir::file_name(id))
     }
 
     pub(super) fn cached_bytes(&self) -> u64 {

@@ -149,6 +149,11 @@ pub(crate) struct FrameHeader {
 }
 
 impl FrameHeader {
+    /// Returns the sequence number of the batch that belongs at this frame's offset.
+    pub(crate) fn next_batch(&self) -> u64 {
+        self.sequence + u64::from(self.kind == FrameKind::Mark)
+    }
+
     /// Decodes the header at the start of `bytes`. Returns `None` if it is invalid.
     pub(crate) fn decode(location: FrameLocation, bytes: &[u8]) -> Option<FrameHeader> {
         let head = bytes.get(..FRAME_HEADER_BYTES)?;

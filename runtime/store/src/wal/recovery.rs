@@ -17,7 +17,7 @@ use super::format::{
 };
 use super::index::WalIndex;
 use super::record::{DiskRecord, RECORD_HEADER_BYTES, RecordKind};
-use super::segment::{self, Segment, segment_path};
+use super::segment::{self, ExpectedHeader, Segment, segment_path};
 use super::slots;
 
 /// The state of the log after replay.
@@ -39,7 +39,10 @@ struct LastBatch {
 }
 
 /// Replays the log in `dir`. Returns `None` if there is no log yet.
-pub(crate) fn recover(dir: &Path) -> Result<Option<RecoveredLog>, WalError> {
+pub(crate) fn recover(
+    dir: &Path,
+    expected: Option<ExpectedHeader>,
+) -> Result<Option<RecoveredLog>, WalError> {
     let numbers = segment::list(dir).map_err(WalError::io("list", dir))?;
     let Some(last) = numbers.last().copied() else { return Ok(None) };
     // Segments before a gap count as deleted if the floor confirms it. After a crash, deletions may have
@@ -49,7 +52,7 @@ pub(crate) fn recover(dir: &Path) -> Result<Option<RecoveredLog>, WalError> {
     let first = run.last().map_or(last, |at| numbers[at]);
     let mut segments = BTreeMap::new();
     for number in first..=last {
-        segments.insert(number, Arc::new(segment::open(dir, number)?));
+        segments.insert(number, Arc::new(segment::open(dir, number, expected)?));
     }
     let disk = segments[&first].header.disk;
     let mut replay =
@@ -70,11 +73,11 @@ pub(crate) fn recover(dir: &Path) -> Result<Option<RecoveredLog>, WalError> {
         let (bytes, first_unreadable) = segment.load()?;
         (end, last_batch) = replay.replay_segment(segment, &bytes)?;
         torn_bytes = check_tail(segment, &bytes, end, replay.next_sequence)?;
-        // An unreadable sector may hide acknowledged batches, unless the log ends cleanly before it.
+        // Lost bytes may hide acknowledged batches, unless the log ends cleanly before them.
         if let Some(offset) = first_unreadable
             && (torn_bytes > 0 || offset < end + FRAME_HEADER_BYTES as u64)
         {
-            return Err(segment.damaged(offset, "a sector is unreadable"));
+            return Err(segment.damaged(offset, "the file is unreadable or truncated there"));
         }
         if torn_bytes > 0 && segment.header.number != last {
             return Err(segment.damaged(end, format!("batch {} failed verification", replay.next_sequence)));
@@ -228,6 +231,9 @@ fn repair_tail(
     }
     let torn = usize::try_from(torn_bytes).expect("a torn tail is smaller than its segment");
     segment.file.write_all_at(&vec![0; torn], end).map_err(&write)?;
+    let length = segment.file.metadata().map_err(&write)?.len();
+    let missing = vec![0; segment.header.file_bytes.saturating_sub(length) as usize];
+    segment.file.write_all_at(&missing, length).map_err(&write)?;
     segment.file.sync_data().map_err(WalError::failed("fdatasync of", &segment.path))?;
     if end + FRAME_HEADER_BYTES as u64 <= segment.header.file_bytes && next_sequence > 1 {
         let bytes = encode_mark(segment.frame_location(end), next_sequence - 1);

@@ -7,10 +7,13 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use shardloom_sharding::ids::DiskId;
 
 use super::entries::DiskLocation;
 use super::error::WalError;
-use super::format::{FrameLocation, HEADER_BYTES, SegmentHeader};
+use super::format::{
+    FRAME_HEADER_BYTES, FRAMES_START, FrameHeader, FrameLocation, HEADER_BYTES, SegmentHeader,
+};
 use super::record::{DiskRecord, LogId};
 use crate::data_dir::sync_dir;
 use crate::descriptors::open_with_retry;
@@ -107,11 +110,16 @@ impl Segment {
         Ok(Segment { header, path, file: prepared_file })
     }
 
-    /// Reads a whole segment file, with zeros in place of unreadable sectors. Also returns the offset of the
-    /// first such sector.
+    /// Reads a whole segment, with zeros in place of unreadable and missing bytes. Also returns the offset of
+    /// the first such byte after the header.
     pub(crate) fn load(&self) -> Result<(Bytes, Option<u64>), WalError> {
-        let contents = sectors::read(&self.file).map_err(read_error(&self.path, 0))?;
-        Ok((contents.bytes.into(), contents.first_unreadable))
+        let mut contents = sectors::read(&self.file).map_err(read_error(&self.path, 0))?;
+        let cut = Some(contents.bytes.len() as u64).filter(|length| *length < self.header.file_bytes);
+        contents.bytes.resize(self.header.file_bytes as usize, 0);
+        Ok((
+            contents.bytes.into(),
+            contents.unreadable.into_iter().find(|offset| *offset >= FRAMES_START).or(cut),
+        ))
     }
 
     /// Returns the location of the frame at `offset`.
@@ -142,35 +150,69 @@ impl Segment {
 fn read_error(file: &Path, offset: u64) -> impl Fn(io::Error) -> WalError {
     move |error| {
         if sectors::is_unreadable(&error) || error.kind() == io::ErrorKind::UnexpectedEof {
-            WalError::Damaged { file: file.to_owned(), offset, detail: error.to_string() }
+            WalError::Damaged {
+                file: file.to_owned(),
+                offset,
+                detail: format!("unreadable or truncated: {error}"),
+            }
         } else {
             WalError::failed("reading", file)(error)
         }
     }
 }
 
-/// Opens a segment file and checks its header.
-pub(crate) fn open(dir: &Path, number: u32) -> Result<Segment, WalError> {
-    let path = segment_path(dir, number);
-    let open_result = OpenOptions::new().read(true).write(true).open(&path);
-    let file = open_result.map_err(WalError::io("open", &path))?;
-    let file_bytes = file.metadata().map_err(WalError::io("get the size of", &path))?.len();
-    let damage_error =
-        |offset, detail: &str| WalError::Damaged { file: path.clone(), offset, detail: detail.to_owned() };
-    if file_bytes < HEADER_BYTES as u64 {
-        return Err(damage_error(file_bytes, "the header is truncated"));
+/// The fields of a segment's header that are also known from elsewhere.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ExpectedHeader {
+    pub(crate) disk: DiskId,
+    pub(crate) file_bytes: u64,
+}
+
+impl ExpectedHeader {
+    /// Derives a damaged header from the first frame, whose checksum confirms the disk and the segment.
+    fn complete(self, file: &File, number: u32) -> Option<SegmentHeader> {
+        let mut bytes = [0; FRAME_HEADER_BYTES];
+        file.read_exact_at(&mut bytes, FRAMES_START).ok()?;
+        let frame = FrameHeader::decode(
+            FrameLocation { disk: self.disk, segment: number, offset: FRAMES_START },
+            &bytes,
+        )?;
+        Some(SegmentHeader {
+            number,
+            disk: self.disk,
+            file_bytes: self.file_bytes,
+            first_sequence: frame.next_batch(),
+        })
     }
+}
+
+pub(crate) fn read_header(file: &File, path: &Path) -> Result<SegmentHeader, WalError> {
     let mut bytes = [0; HEADER_BYTES];
-    file.read_exact_at(&mut bytes, 0).map_err(read_error(&path, 0))?;
-    let header = SegmentHeader::decode(&bytes).map_err(|error| WalError::header(&path, error))?;
+    file.read_exact_at(&mut bytes, 0).map_err(read_error(path, 0))?;
+    SegmentHeader::decode(&bytes).map_err(|error| WalError::header(path, error))
+}
+
+/// Opens a segment file and checks its header.
+pub(crate) fn open(dir: &Path, number: u32, expected: Option<ExpectedHeader>) -> Result<Segment, WalError> {
+    let path = segment_path(dir, number);
+    let file = OpenOptions::new().read(true).write(true).open(&path).map_err(WalError::io("open", &path))?;
+    let file_bytes = file.metadata().map_err(WalError::io("get the size of", &path))?.len();
+    let header = match read_header(&file, &path) {
+        Err(damage @ WalError::Damaged { .. }) => {
+            tracing::error!(%damage, "the header of a log segment is damaged");
+            expected.and_then(|expected| expected.complete(&file, number)).ok_or(damage)?
+        }
+        result => result?,
+    };
+    let segment = Segment { header, path, file };
     if header.number != number {
-        return Err(damage_error(16, &format!("the file contains segment {:08x}", header.number)));
+        return Err(segment.damaged(16, format!("the file contains segment {:08x}", header.number)));
     }
-    if header.file_bytes != file_bytes {
+    if file_bytes > header.file_bytes {
         let detail = format!("expected a file size of {} bytes, found {file_bytes}", header.file_bytes);
-        return Err(damage_error(file_bytes.min(header.file_bytes), &detail));
+        return Err(segment.damaged(header.file_bytes, detail));
     }
-    Ok(Segment { header, path, file })
+    Ok(segment)
 }
 
 /// A background thread that prepares the next segment.

@@ -11,9 +11,9 @@ use super::record::{DiskRecord, RecordKind};
 pub const FIRST_RESERVED_SLOT: u64 = 1 << 63;
 
 /// The number of times the log has been opened.
-const SLOT_BOOT: u64 = FIRST_RESERVED_SLOT;
+pub(crate) const SLOT_BOOT: u64 = FIRST_RESERVED_SLOT;
 /// The oldest segment that is still needed.
-const SLOT_OLDEST_SEGMENT: u64 = FIRST_RESERVED_SLOT + 1;
+pub(crate) const SLOT_OLDEST_SEGMENT: u64 = FIRST_RESERVED_SLOT + 1;
 
 /// The number of the first segment of a log.
 pub(crate) const FIRST_SEGMENT: u32 = 1;

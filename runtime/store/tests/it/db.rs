@@ -117,7 +117,7 @@ fn image(dir: &Path) -> DiskImage {
 }
 
 #[test]
-fn bit_flips_are_reported_or_harmless() {
+fn bit_flips_are_repaired() {
     let dir = tempfile::tempdir().unwrap();
     let (original_dir, copy) = (dir.path().join("home"), dir.path().join("copy"));
     let (db, table) = open(&original_dir);
@@ -143,7 +143,7 @@ fn bit_flips_are_reported_or_harmless() {
         .collect();
     intact_image.restore(&copy);
     assert_eq!(read_all(&open(&copy).1), expected, "the copy must be valid before it is corrupted");
-    let (mut reported_count, mut harmless) = (0, 0);
+
     let started = Instant::now();
     silence_sled();
     for case in 0..200usize {
@@ -151,25 +151,18 @@ fn bit_flips_are_reported_or_harmless() {
         let mut corrupt_image = intact_image.clone();
         corrupt_image.0.get_mut(name).unwrap()[*offset] ^= 1 << (case % 8);
         corrupt_image.restore(&copy);
-        match Db::open(&copy, "raft") {
-            Ok(db) if db.checkpoints() < checkpoints => reported_count += 1,
-            Ok(db) => {
-                assert_eq!(read_all(&db.table("state").unwrap()), expected, "byte {offset} of {name}");
-                harmless += 1;
-            }
-            Err(error) => {
-                assert!(!error.to_string().is_empty());
-                reported_count += 1;
-            }
-        }
+        let (db, table) = open(&copy);
+        assert_eq!(
+            (db.checkpoints(), &read_all(&table)),
+            (checkpoints, &expected),
+            "byte {offset} of {name}"
+        );
         assert!(started.elapsed() < Duration::from_secs(120), "case {case}: byte {offset} of {name}");
     }
-    println!("{reported_count} reported, {harmless} harmless");
-    assert!(reported_count > 20);
 }
 
 #[test]
-fn truncation_is_reported() {
+fn truncation_is_repaired_or_reported() {
     let dir = tempfile::tempdir().unwrap();
     let (original_dir, copy) = (dir.path().join("home"), dir.path().join("copy"));
     let (db, table) = open(&original_dir);
@@ -182,6 +175,10 @@ fn truncation_is_reported() {
         let mut truncated_image = image(&original_dir);
         let file = truncated_image.0.get_mut("db").unwrap();
         file.truncate(file.len() * parts / 8);
+        truncated_image.restore(&copy);
+        assert_eq!(read_all(&open(&copy).1).len(), 100, "{parts}/8");
+
+        truncated_image.0.remove("copy");
         truncated_image.restore(&copy);
         if let Ok(db) = Db::open(&copy, "raft") {
             assert!(

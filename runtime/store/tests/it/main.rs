@@ -9,6 +9,7 @@ mod disk_full;
 mod fixtures;
 mod legacy;
 mod model;
+mod salvage;
 mod state;
 mod state_damage;
 mod tail;

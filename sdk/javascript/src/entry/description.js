@@ -7,8 +7,8 @@ import { encode } from "../utf8.js";
 export const marker = () => Uint8Array.from({ length: 16 }, (_, index) => (index % 3 === 0 ? 0xfe : 0xff));
 
 /** @param {import("../class/definition.js").Definition} definition */
-export function leaveDescription({ name, settings, helpers }) {
-  const text = encode(JSON.stringify({ name, settings, helpers }));
+export function leaveDescription({ name, settings, helpers, methods }) {
+  const text = encode(JSON.stringify({ name, settings, helpers, methods: [...methods.keys()] }));
   const { length } = marker();
   // The first byte distinguishes the description from a freed marker.
   const bytes = new Uint8Array(1 + length + text.length + 1).fill(0xfd);

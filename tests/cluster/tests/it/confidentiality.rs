@@ -11,7 +11,8 @@ fn options(nodes: usize) -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 4, ..ClusterOptions::new(nodes)? })
 }
 
-const KEY: &str = "planted\"key";
+const KEY: &str = "planted-key\"planted-key";
+const SECRET: &str = "planted-secret";
 const CONFIG: &str = "planted-config";
 
 fn create_token(cluster: &Cluster, role: &str, name: &str) -> Result<String> {
@@ -23,6 +24,15 @@ fn no_route_shows_planted_data_to_a_lower_role() {
     with_cluster(options(1), |cluster| {
         wait_for_latest_format_level(cluster)?;
         cluster.deploy("timed", "w", &["--state-scope=object", &format!("--config=password={CONFIG}")])?;
+        let file = cluster.directory().join("secret");
+        std::fs::write(&file, SECRET)?;
+        cluster.cli(&["secrets", "set", "w", "token", "--file", &file.to_string_lossy()])?;
+        let weigher = artefacts::guest("by-workload")?.display().to_string();
+        cluster.cli(&["weigher", "set", &weigher])?;
+        ensure!(
+            cluster.cli(&["weigher", "set", &weigher, "--config", &format!("w.write={CONFIG}")]).is_err()
+        );
+        cluster.cli(&["send", "w", KEY, "none"])?;
         cluster.call(0, "w", KEY, "set", b"later +600000 add 1")?.ensure_ok()?;
         for command in [
             &["state", "w", KEY, "--set=a=1"][..],
@@ -39,39 +49,54 @@ fn no_route_shows_planted_data_to_a_lower_role() {
             ensure!(cluster.cli(command).is_err());
         }
         let api: Value = cluster.admin(0, "GET", "/v1/openapi.json").send()?.json()?;
-        let routes = api["paths"]
-            .as_object()
-            .context("no paths")?
-            .iter()
-            .filter(|(_, methods)| methods["get"].is_object());
-        let paths = Vec::from_iter(routes.map(|(path, _)| {
-            match path.as_str() {
+        let mut routes = Vec::new();
+        for (path, methods) in api["paths"].as_object().context("no paths")? {
+            let path = match path.as_str() {
                 "/v1/events" | "/v1/logs" => format!("{path}?follow=false"),
                 _ => path
                     .replace("{name}", "w")
                     .replace("{workload}", "w")
                     .replace("{shard}", "0")
                     .replace(['{', '}'], ""),
-            }
-        }));
-        for role in ["caller", "reader", "admin"] {
-            let token = create_token(cluster, role, &format!("test-{role}"))?;
-            let mut revealing = Vec::new();
-            for path in &paths {
-                let text = cluster
-                    .request(0, "GET", path)
-                    .token(&token)
-                    .send()
-                    .with_context(|| path.clone())?
-                    .text();
-                if text.contains("planted") {
-                    revealing.push(path.as_str());
-                }
-            }
-            ensure!(
-                if role == "admin" { revealing.contains(&"/v1/audit") } else { revealing.is_empty() },
-                "{role}: {revealing:?}"
+            };
+            let verbs = ["GET", "POST", "PUT", "PATCH", "DELETE"].into_iter();
+            routes.extend(
+                verbs
+                    .filter(|verb| methods[verb.to_lowercase()].is_object())
+                    .map(|verb| (verb, path.clone())),
             );
+        }
+        // Changes come last, because they can remove the planted data.
+        routes.sort_by_key(|(verb, _)| (*verb != "GET", *verb == "DELETE"));
+        for (role, visible) in [
+            ("admin", &["planted-key", CONFIG][..]),
+            ("caller", &[]),
+            ("reader", &[]),
+            ("deployer", &[CONFIG]),
+        ] {
+            let token = create_token(cluster, role, &format!("test-{role}"))?;
+            let mut replies = Vec::new();
+            for (verb, path) in routes.iter().filter(|(verb, _)| *verb == "GET" || role != "admin") {
+                let request = cluster.request(0, verb, path).token(&token);
+                let request =
+                    if verb.starts_with('P') { request.json(&serde_json::json!({})) } else { request };
+                replies.push((path, request.send().with_context(|| path.clone())?.text()));
+            }
+            // A deployer debugs failed calls.
+            let is_allowed = |path: &str, planted| {
+                role == "deployer" && path.starts_with("/v1/logs") && planted == "planted-key"
+            };
+            for planted in ["planted-key", CONFIG, SECRET] {
+                let revealing = Vec::from_iter(
+                    replies
+                        .iter()
+                        .filter(|(path, text)| text.contains(planted) && !is_allowed(path, planted)),
+                );
+                ensure!(
+                    revealing.is_empty() != visible.contains(&planted),
+                    "{role}, {planted}: {revealing:?}"
+                );
+            }
         }
         Ok(())
     });

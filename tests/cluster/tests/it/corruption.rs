@@ -64,7 +64,7 @@ pub(crate) const KEYS: usize = 60;
 /// Enough writes per key that no log holds them all, since a log retains 64 entries.
 const ROUNDS_TO_TRUNCATE_LOG: usize = 80;
 
-fn value(key: usize) -> String {
+pub(crate) fn value(key: usize) -> String {
     format!("the value of key {key:03}, which nobody else has")
 }
 
@@ -116,7 +116,7 @@ pub(crate) fn wait_until_flushed(cluster: &Cluster) -> Result<()> {
 }
 
 /// Flips a bit in every copy of `value` in the tables of a node.
-fn flip(data: &Path, value: &str) -> Result<()> {
+pub(crate) fn flip(data: &Path, value: &str) -> Result<()> {
     let mut flips = 0;
     for entry in fs::read_dir(data.join("state"))? {
         let file = entry?.path();
@@ -369,7 +369,7 @@ fn mentions_corruption(text: &str) -> bool {
 }
 
 /// Makes a sparse copy of a directory.
-fn copy(from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn copy(from: &Path, to: &Path) -> Result<()> {
     let status = Command::new("cp").args(["-a", "--sparse=always"]).arg(from).arg(to).status()?;
     ensure!(status.success(), "cp exited with {status}");
     Ok(())

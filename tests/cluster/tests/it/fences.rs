@@ -1,6 +1,5 @@
-//! Write fences, and the procedures in the manual that depend on them.
+//! Write fences.
 
-use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -9,8 +8,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
-use shardloom_harness::random::Random;
-use shardloom_harness::{ClusterOptions, artefacts, until};
+use shardloom_harness::{ClusterOptions, until};
 
 use crate::upgrades::wait_for_latest_format_level;
 
@@ -130,75 +128,5 @@ fn timers_and_messages_wait_for_a_fence() {
         );
         cluster.cli(&["unfence", "fenced"])?;
         wait_for_both("fenced")
-    });
-}
-
-/// Runs a step three times: killed at a random moment, to its end, and again. Returns its last warnings.
-fn run_clumsily(cluster: &Cluster, step: &[&str], random: &mut Random) -> Result<String> {
-    // A backup needs a new directory, so the earlier runs get their own.
-    let earlier_run = |suffix| match step {
-        ["backup", directory] => cluster.cli_command(&["backup", &format!("{directory}-{suffix}")]),
-        _ => cluster.cli_command(step),
-    };
-    let mut child = earlier_run("killed")?.stdout(Stdio::null()).spawn()?;
-    thread::sleep(Duration::from_millis(random.below(400) as u64));
-    child.kill()?;
-    child.wait()?;
-    // This run may lose a race against the last request of the killed one.
-    earlier_run("first")?.output()?;
-    let output = cluster.cli_output(step)?;
-    let warnings = String::from_utf8(output.stderr)?;
-    ensure!(output.status.success(), "{step:?}: {warnings}");
-    Ok(warnings)
-}
-
-#[test]
-fn changing_the_shard_function_loses_no_write() {
-    with_cluster(options(1), |cluster| {
-        deploy(cluster)?;
-        let backup = cluster.directory().join("backup").display().to_string();
-        let function = format!("w={}", artefacts::guest("by-tenant")?.display());
-        let restore = ["restore", &backup, "--workload", "w", "--shard-function", &function];
-        let mut random = Random::new(1, 0);
-        let acknowledged = write_during(cluster, |wait_for_calls| {
-            for step in
-                [&["fence", "w"][..], &["backup", &backup], &restore, &["unfence", "w"], &["resume", "w"]]
-            {
-                let warnings = run_clumsily(cluster, step, &mut random)?;
-                ensure!(!warnings.contains("will be lost"), "{warnings}");
-                wait_for_calls()?;
-            }
-            Ok(())
-        })?;
-        ensure!(totals(cluster)? == acknowledged);
-        // A new fence does not make the old backup current.
-        cluster.cli(&["fence", "w"])?;
-        ensure!(cluster.cli(&restore).is_err_and(|error| error.to_string().contains("older than the fence")));
-        ensure!(String::from_utf8(cluster.cli_output(&restore[..4])?.stderr)?.contains("will be lost"));
-        Ok(())
-    });
-}
-
-#[test]
-fn changing_the_shard_count_loses_no_write() {
-    with_cluster(options(1), |old| {
-        deploy(old)?;
-        let new = &Cluster::start_with(ClusterOptions { shards: 7, ..options(1)? })?;
-        wait_for_latest_format_level(new)?;
-        let backup = old.directory().join("backup").display().to_string();
-        let steps = [
-            (&*old, ["fence", "--cluster"]),
-            (old, ["backup", &backup]),
-            (new, ["restore", &backup]),
-            (new, ["resume", "--all"]),
-        ];
-        let mut random = Random::new(2, 0);
-        let acknowledged = write_during(old, |wait_for_calls| {
-            steps.iter().try_for_each(|(cluster, step)| {
-                run_clumsily(cluster, step, &mut random).and_then(|_| wait_for_calls())
-            })
-        })?;
-        ensure!(totals(new)? == acknowledged);
-        new.call(0, "w", KEYS[0], "add", b"1")?.ensure_ok().map(drop)
     });
 }

@@ -281,6 +281,26 @@ fn full_disk_during_startup_loses_nothing() {
     });
 }
 
+#[test]
+fn node_starts_on_a_full_disk() {
+    for nodes in [1, 3] {
+        with_cluster(options(nodes), |cluster| {
+            cluster.deploy("counter", "counter", &[])?;
+            let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
+            cluster.call(0, "counter", "key", "add", b"7")?.ensure_ok()?;
+            for _ in 0..2 {
+                cluster.kill(0)?;
+                disk.fill()?;
+                cluster.restart(0)?;
+                cluster.wait_until_served(READY_TIMEOUT)?;
+                until("a full disk", READY_TIMEOUT, || check_metric(cluster, 0, "shardloom_disk_full 1"))?;
+                ensure!(cluster.call(0, "counter", "key", "get", b"")?.text() == "7");
+            }
+            cluster.kill(0)
+        });
+    }
+}
+
 /// Checks that a node's metrics contain `line`.
 fn check_metric(cluster: &Cluster, index: usize, line: &str) -> Result<()> {
     let text = cluster.admin(index, "GET", "/metrics").send()?.ensure_ok()?.text();

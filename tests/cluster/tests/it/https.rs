@@ -85,6 +85,15 @@ fn reloads_replaced_certificate() {
         })?;
         ensure!(health.env("SHARDLOOM_HTTP", "127.0.0.1:9").output()?.status.code() == Some(1));
 
+        // The first node does not trust this certificate.
+        until("the figures of both nodes", RELOAD_TIMEOUT, || {
+            let traffic: serde_json::Value =
+                cluster.admin(0, "GET", "/v1/traffic").send()?.ensure_ok()?.json()?;
+            ensure!(cluster.status(0)?.nodes.iter().filter(|node| node.shards_owned > 0).count() == 2);
+            ensure!(traffic["not_counted_on"] == serde_json::json!([]), "{traffic}");
+            Ok(())
+        })?;
+
         let http_url = format!("http://{}", cluster.node(node).addresses.http);
         let line = CommandLine { servers: vec![http_url], ..cluster.command_line() };
         let rejection = String::from_utf8_lossy(&line.command(&["nodes"])?.output()?.stderr).into_owned();

@@ -62,6 +62,7 @@ fn secret_is_encrypted_and_readable_everywhere() {
         let data = cluster.data_directories();
         ensure!(data.iter().all(|directory| directory.join(KEYS).exists()), "a node has no key");
         fs::remove_file(data[1].join(KEYS))?;
+        fs::remove_file(data[1].join("secrets.keys.copy"))?;
         for index in 0..3 {
             cluster.restart(index)?;
         }

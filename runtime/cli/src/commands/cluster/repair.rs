@@ -13,11 +13,14 @@ use shardloom_api::status::STATUS;
 use crate::client::{ApiResponse, Client, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::progress;
+use crate::prompt::PromptMode;
 use crate::table::{Align, Table};
 
 /// How long to wait for repaired shards to be served.
 const SERVED_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL_INTERVAL: Duration = Duration::from_millis(300);
+const LOSS: &str = "in a repaired shard, rows can be missing or return to earlier values, and deleted or erased \
+                    rows can reappear";
 
 /// Recover shards that have lost a quorum of replicas.
 ///
@@ -68,7 +71,7 @@ impl RepairShards {
                 if damaged_shards.is_empty() {
                     return format!("{scope} has enough replicas: there is nothing to repair");
                 }
-                let advice = advice(&damaged_shards);
+                let advice = format!("{}\nNote that {LOSS}.", advice(&damaged_shards));
                 format!("{}\n{advice}", table(damaged_shards))
             });
         }
@@ -78,6 +81,8 @@ impl RepairShards {
                  replicas left"
             );
         }
+        // The flag is the confirmation.
+        PromptMode::NonInteractive.guard(LOSS)?;
         let request = Repair { shards: self.shard, accept_data_loss: true, accept_empty: self.accept_empty };
         let ApiResponse { json, value: damaged_shards } =
             client.request(&REPAIR, "", &(), &request, LONG_TIMEOUT)?;
@@ -113,7 +118,7 @@ fn advice(damaged_shards: &[Damage]) -> String {
     if down_nodes.is_empty() {
         return format!(
             "{few} To recover them, add --accept-data-loss. Writes stored only on the lost replicas will \
-             be lost."
+             be lost. If a disk is damaged, first stop its node and check whether `shardloom salvage` recovers more."
         );
     }
     let down_nodes: Vec<String> =

@@ -8,7 +8,7 @@ use shardloom_api::settings::{self, Setting, Value};
 
 use crate::client::SHORT_TIMEOUT;
 use crate::global::Global;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 use crate::table::{Align, Table};
 
 /// The setting for the number of replicas per shard.
@@ -48,12 +48,11 @@ impl Settings {
             None => client.read(&settings::SHOW)?,
             Some(SettingsAction::Set { values, yes }) => {
                 let assignments = parse_assignments(&values)?;
-                if let (Some(Value::Text(new_replicas)), PromptMode::Interactive) =
-                    (assignments.get(REPLICAS), PromptMode::detect(yes))
+                if let Some(Value::Text(new_replicas)) = assignments.get(REPLICAS)
                     && let Some(loss) =
                         replica_loss_warning(&client.read(&settings::SHOW)?.value, new_replicas)
                 {
-                    prompt::confirm(&loss)?;
+                    PromptMode::detect(yes).guard(&loss)?;
                 }
                 client.request(&settings::SET, "", &(), &assignments, SHORT_TIMEOUT)?
             }

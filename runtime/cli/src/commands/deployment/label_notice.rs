@@ -8,7 +8,7 @@ use shardloom_api::workloads::LIST;
 
 use crate::client::Client;
 use crate::output;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 
 type Labels = BTreeMap<String, String>;
 
@@ -42,8 +42,8 @@ pub(super) fn announce(client: &Client, name: &str, labels: &Labels, mode: Promp
     };
     let notice =
         format!("--require-label applies to all workloads, because they share the same shards: {effect}.");
-    if mode == PromptMode::Interactive && (moving > 0 || nodes.is_empty()) {
-        return prompt::confirm(&notice);
+    if moving > 0 || nodes.is_empty() {
+        return mode.guard(&notice);
     }
     output::print_stderr(notice);
     Ok(())

@@ -47,6 +47,7 @@ impl Rollback {
             }
             None => format!("rolled back {name} to version {version} (was {before})"),
         })?;
+        response.value.notes.iter().for_each(output::print_stderr);
         if let Some(message) = differences::format_rollback(&response.value) {
             output::print_stderr(message);
         }

@@ -11,6 +11,7 @@ use shardloom_api::text::decode;
 
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
+use crate::output::print_stderr;
 use crate::table::{Align, Table};
 use crate::waiting::WaitReporter;
 
@@ -121,6 +122,11 @@ fn read_value(file: Option<&Path>, name: &str) -> anyhow::Result<String> {
         !value.is_empty(),
         "the value is empty; enter it at the prompt, pass --file, or pipe it to standard input"
     );
+    if value != value.trim() {
+        print_stderr(
+            "shardloom: warning: the value starts or ends with whitespace, which is part of the secret",
+        );
+    }
     Ok(value.to_owned())
 }
 

@@ -9,10 +9,11 @@ use shardloom_api::{messages, timers};
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::operation_client;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 
 /// Maximum number of messages and timers counted for the confirmation prompt, which is one page of each list.
 const LISTED_MAX: usize = 1_000;
+const ALL_STATE: &str = "all of its state";
 
 /// Remove a workload.
 ///
@@ -28,7 +29,7 @@ pub struct Undeploy {
     /// Permanently delete the workload's state. This also works if the workload is already undeployed.
     #[arg(long)]
     delete_state: bool,
-    /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
+    /// Do not prompt for confirmation. When not run in a terminal, the command warns and proceeds.
     #[arg(long, short)]
     yes: bool,
 }
@@ -42,8 +43,18 @@ impl Undeploy {
             Err(ClientError::Rejected { problem, .. }) if problem.is(Code::Forbidden) => None,
             list => list?.and_then(|list| list.index),
         };
-        if self.delete_state && PromptMode::detect(self.yes) == PromptMode::Interactive {
-            prompt::confirm(&self.describe_deletion(&client)?)?;
+        if self.delete_state {
+            let mode = PromptMode::detect(self.yes);
+            // A script does not wait for every shard to be counted.
+            let state = if mode == PromptMode::Interactive {
+                self.describe_state(&client)?
+            } else {
+                ALL_STATE.to_owned()
+            };
+            mode.guard(&format!(
+"This undeploys {} and permanently deletes {state}. Its secrets are deleted too, and so are the \
+                 messages that it has yet to deliver, such as those to a fenced workload. A deploy or rollback \
+                 cannot recover the data.", self.name))?;
         }
         let query = UndeployQuery { delete_state: self.delete_state, since };
         let response = client.request(&UNDEPLOY, &self.name, &query, &(), LONG_TIMEOUT)?;
@@ -54,21 +65,17 @@ impl Undeploy {
     }
 
     /// Describes what would be permanently deleted.
-    fn describe_deletion(&self, client: &Client) -> anyhow::Result<String> {
+    fn describe_state(&self, client: &Client) -> anyhow::Result<String> {
         let name = &self.name;
         let state_summary = match client.read_resource(&STATE, name) {
             Ok(state) => format_state_size(&state.value),
             // Older nodes do not report the size.
             Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
-                "all of its state".to_owned()
+                ALL_STATE.to_owned()
             }
             Err(error) => return Err(error.into()),
         };
-        let due = self.describe_pending_calls(client);
-        Ok(format!(
-            "This undeploys {name} and permanently deletes {state_summary}{due}. A deploy or rollback cannot \
-             recover the data."
-        ))
+        Ok(state_summary + &self.describe_pending_calls(client))
     }
 
     /// Describes the messages and timers that would be deleted with the state. Omits any that cannot be

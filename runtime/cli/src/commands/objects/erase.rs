@@ -5,7 +5,7 @@ use shardloom_api::objects::{self, ERASE};
 
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 
 /// Delete an object and its data.
 ///
@@ -22,7 +22,7 @@ pub struct Erase {
     workload: String,
     /// Object key.
     key: String,
-    /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
+    /// Do not prompt for confirmation. When not run in a terminal, the command warns and proceeds.
     #[arg(long, short)]
     yes: bool,
 }
@@ -30,11 +30,9 @@ pub struct Erase {
 impl Erase {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let (client, Erase { workload, key, yes }) = (global.client()?, self);
-        if PromptMode::detect(yes) == PromptMode::Interactive {
-            prompt::confirm(&format!(
-                "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
-            ))?;
-        }
+        PromptMode::detect(yes).guard(&format!(
+            "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
+        ))?;
         let response =
             client.request(&ERASE, &workload, &(), &objects::Erase { key: key.clone() }, LONG_TIMEOUT)?;
         global.output().print(&response.json, || match response.value.kept_anything {

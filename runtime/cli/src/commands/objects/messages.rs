@@ -10,7 +10,7 @@ use super::dead_letters::{self, warn_if_paused};
 use super::listing::{self, ListItem, Page};
 use crate::client::{Client, LONG_TIMEOUT};
 use crate::global::Global;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 use crate::table::{Align, Table};
 use crate::{output, terms};
 
@@ -135,11 +135,8 @@ impl Messages {
         let (client, workload) = (global.client()?, &self.workload);
         // List all of them first, because a message that is rejected again comes back with a new number.
         let all_messages = self.list_dead_letters(&client)?;
-        if self.drop_all
-            && !all_messages.is_empty()
-            && PromptMode::detect(self.yes) == PromptMode::Interactive
-        {
-            prompt::confirm(&format!(
+        if self.drop_all && !all_messages.is_empty() {
+            PromptMode::detect(self.yes).guard(&format!(
                 "This permanently deletes {} dead-lettered message(s) for {workload}.",
                 all_messages.len()
             ))?;

@@ -12,7 +12,7 @@ use super::dead_letters::{self, warn_if_paused};
 use super::listing::{self, ListItem, Page};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 use crate::table::{Align, Table};
 use crate::{output, progress, terms};
 
@@ -148,9 +148,8 @@ impl Timers {
         let (client, workload) = (global.client()?, &self.workload);
         let mut all_timers = self.list_dead_letters(&client)?;
         all_timers.retain(|timer| self.run_all || timer.due_unix_ms.is_none());
-        if self.drop_all && !all_timers.is_empty() && PromptMode::detect(self.yes) == PromptMode::Interactive
-        {
-            prompt::confirm(&format!(
+        if self.drop_all && !all_timers.is_empty() {
+            PromptMode::detect(self.yes).guard(&format!(
                 "{} dead-lettered timer(s) of {workload} will be deleted and will never run.",
                 all_timers.len()
             ))?;

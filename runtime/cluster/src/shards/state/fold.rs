@@ -83,7 +83,7 @@ impl Fold {
     }
 
     /// Applies the next entry. Fails if the entry is out of order or is not a valid batch.
-    fn apply(&mut self, entry: LoggedEntry) -> Result<(), StateError> {
+    pub(super) fn apply(&mut self, entry: LoggedEntry) -> Result<(), StateError> {
         let (shard, position) = (self.shard, entry.at.position);
         if position != self.meta.applied.position.next() {
             return Err(StateError::Gap { shard, position: self.meta.applied.position.next() });

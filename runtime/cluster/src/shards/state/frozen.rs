@@ -81,14 +81,25 @@ impl FrozenState {
 
 impl FrozenInner {
     fn read(&self, start: Bytes, limit: ScanLimit) -> Result<Vec<(Bytes, Bytes)>, StateError> {
-        let keys = start..Bytes::from_static(AFTER_ALL);
-        merge(
-            PageRequest { keys, direction: Direction::Forward, limit },
-            |page| {
-                let rows = self.overlay.range(page.keys.clone());
-                Ok(page.take(rows.map(|(key, value)| (key.clone(), value.clone()))))
-            },
-            |page| self.db.page(self.copy, page, true),
-        )
+        read_page(&self.db, self.copy, &self.overlay, start, limit)
     }
+}
+
+/// Reads the rows of all workloads from `start`, with the changes in `overlay`. Blocks on disk I/O.
+pub(super) fn read_page(
+    db: &StateDb,
+    copy: StateCopy,
+    overlay: &BTreeMap<Bytes, Option<Bytes>>,
+    start: Bytes,
+    limit: ScanLimit,
+) -> Result<Vec<(Bytes, Bytes)>, StateError> {
+    let keys = start..Bytes::from_static(AFTER_ALL);
+    merge(
+        PageRequest { keys, direction: Direction::Forward, limit },
+        |page| {
+            let rows = overlay.range(page.keys.clone());
+            Ok(page.take(rows.map(|(key, value)| (key.clone(), value.clone()))))
+        },
+        |page| db.page(copy, page, true),
+    )
 }

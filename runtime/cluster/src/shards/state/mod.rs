@@ -13,7 +13,8 @@
 //! - `served` is a served shard's state, `frozen` a point-in-time view, `states` the set of served states,
 //!   and `replay` builds one.
 //! - `fold`, `unflushed` and `flusher` apply the logs to the database, and `flush_counts` collects metrics.
-//! - `maintenance` compacts and verifies the database, and `repair` handles damage.
+//! - `maintenance` compacts and verifies the database, `repair` handles damage, and [`salvage`] reads
+//!   the states of a node that cannot start.
 //! - `snapshot` transfers a state to another node.
 //! - `backlog` throttles writers.
 //! - `links` wires everything together.
@@ -40,6 +41,7 @@ mod overlay;
 mod recent;
 mod repair;
 mod replay;
+pub mod salvage;
 mod scan;
 mod served;
 mod snapshot;

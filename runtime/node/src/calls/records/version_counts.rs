@@ -149,9 +149,12 @@ pub fn is_version_error(outcome: &CallOutcome) -> Option<bool> {
             Some(matches!(failure, GuestFailure::Failed(_)) && !failure.is_denial())
         }
         CallOutcome::Failed(problem) => match problem.code {
-            Code::GuestTrap | Code::GuestLimit | Code::GuestTimeout | Code::NoResponse | Code::Internal => {
-                Some(true)
-            }
+            Code::Failed
+            | Code::GuestTrap
+            | Code::GuestLimit
+            | Code::GuestTimeout
+            | Code::NoResponse
+            | Code::Internal => Some(true),
             Code::DeadlineExceeded if problem.executed == Executed::RolledBack => Some(true),
             _ => None,
         },

@@ -244,7 +244,7 @@ fn prepare_writes(
     // A WebSocket message does not run as a query, and a method may have become read-only while its call was
     // queued.
     if !writes.is_empty() && cx.workload.is_read_only(method) {
-        return Err(ShardWriteError::TooLarge(read_only_message(method)));
+        return Err(ShardWriteError::ReadOnly(read_only_message(method)));
     }
     let mut writes =
         if writes.is_empty() { writes } else { scope_writes(cx.workload.spec.state_scope, key, writes) };

@@ -207,10 +207,10 @@ impl ShardTask {
             changes.idempotent = message.ticket.map(|ticket| IdempotentCall::for_message(key, ticket));
         }
         let mut write_result = cx.write(changes, &reply).await;
-        if let Err(ShardWriteError::TooLarge(reason) | ShardWriteError::NoReceiver(reason)) = &write_result {
+        if let Some((code, reason)) = write_result.as_ref().err().and_then(ShardWriteError::as_failed_attempt)
+        {
             // The writes or messages cannot be stored, which counts as a failed attempt.
-            let reason =
-                self.record_failed_attempt(stored_call, RunOutcome::Failed, Code::GuestLimit.name(), reason);
+            let reason = self.record_failed_attempt(stored_call, RunOutcome::Failed, code.name(), reason);
             let changes = changes_for(RunOutcome::Failed, Some(reason));
             write_result = cx.write(changes, &empty_reply()).await;
             is_reusable = false;

@@ -170,7 +170,7 @@ fn check_reply(input: &CallRequest, reply: &GuestReply, has_written: bool) -> Re
         }
         _ => return input.reserve_reply(reply),
     };
-    Err(ShardWriteError::TooLarge(message))
+    Err(if has_written { ShardWriteError::ReadOnly(message) } else { ShardWriteError::TooLarge(message) })
 }
 
 /// Returns the error message for a method that was deployed as read-only but tried to write.

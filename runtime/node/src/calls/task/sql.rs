@@ -137,7 +137,14 @@ impl AuthorizedCall<'_> {
             self.call.deadline.min(Instant::now() + Duration::from_millis(command.timeout_ms.into()));
         let call = SqlCall { key: self.key(), is_read_only: !command.is_write, deadline };
         let values = command.values.iter().cloned().map(to_host).collect();
-        let statement = Statement { text: command.statement.clone(), values, names: command.names.clone() };
+        let statement = Statement {
+            text: host::with_line_feeds(&command.statement),
+            values,
+            names: command.names.clone(),
+        };
+        let mark_error = |error| StateError::new(format!("{error}"));
+        let needs_mark =
+            command.is_write && host::needs_import_mark(&transaction, self.key()).map_err(mark_error)?;
         let result = match session.execute(&mut transaction, call, &statement).await {
             Ok(Ok(result)) => result,
             Ok(Err(error)) if !had_database && error.message.starts_with("no such table") => {
@@ -151,6 +158,9 @@ impl AuthorizedCall<'_> {
             let message = "SQLITE_MISUSE: the statement left a transaction open, so nothing was changed. End \
                 it with COMMIT, or omit BEGIN: every request is a transaction";
             return Err(StatementError::Invalid(message.to_owned()));
+        }
+        if needs_mark {
+            host::write_import_mark(&mut transaction, self.key()).map_err(mark_error)?;
         }
         let writes = if command.is_write { transaction.into_writes() } else { Vec::new() };
         Ok(StatementOutput { result, writes, had_database, _view: view })

@@ -147,17 +147,13 @@ impl ShardTask {
             Vec::new()
         };
         let mut write_result = write_timer(cx, name, next(run, reason).as_ref(), guest_writes).await;
-        if let Err(ShardWriteError::TooLarge(message) | ShardWriteError::NoReceiver(message)) = &write_result
+        if let Some((code, message)) =
+            write_result.as_ref().err().and_then(ShardWriteError::as_failed_attempt)
         {
             // The writes or messages cannot be stored, which counts as a failed run.
             let failed_timer = next(
                 RunOutcome::Failed,
-                Some(self.record_failed_attempt(
-                    stored_call,
-                    RunOutcome::Failed,
-                    Code::GuestLimit.name(),
-                    message,
-                )),
+                Some(self.record_failed_attempt(stored_call, RunOutcome::Failed, code.name(), message)),
             );
             write_result = write_timer(cx, name, failed_timer.as_ref(), Vec::new()).await;
             is_reusable = false;

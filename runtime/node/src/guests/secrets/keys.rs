@@ -1,18 +1,20 @@
 //! The encryption keys for secrets, stored in their own file next to the logs that hold the encrypted values.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
-use std::os::unix::fs::OpenOptionsExt;
+use std::io;
 use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, MutexGuard};
+use sha2::{Digest, Sha256};
 use shardloom_protocol::secret_keys::SecretKey;
+use shardloom_store::data_dir::write_durably;
+use shardloom_store::sectors;
 
 /// Only the node's user may read the file.
 const MODE: u32 = 0o600;
 
-/// The keys on this node. The file has one `ID KEY` line per key, in hexadecimal.
+/// The keys on this node. The file has one `ID KEY` line per key, in hexadecimal. A second file has the same
+/// lines, each followed by a checksum.
 #[derive(Debug, Default)]
 pub struct KeyFile(Mutex<KeyFileState>);
 
@@ -30,19 +32,22 @@ impl std::fmt::Debug for KeyFileState {
 }
 
 impl KeyFile {
-    /// Loads the keys that an earlier process stored. If the file is corrupt, the error names the line.
+    /// Loads the keys that are intact in either file, and repairs both.
     pub fn open(&self, file: PathBuf) -> io::Result<()> {
-        let text = match fs::read_to_string(&file) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => String::new(),
-            text => text?,
+        let read = |path: &Path| {
+            sectors::read_if_exists(path)
+                .map(|bytes| String::from_utf8_lossy(&bytes.unwrap_or_default()).into_owned())
         };
-        let mut by_id = BTreeMap::new();
-        for (number, line) in text.lines().enumerate() {
-            let (id, key) = parse_line(line).ok_or_else(|| {
-                let message = format!("line {} is not a valid encryption key", number + 1);
-                io::Error::new(io::ErrorKind::InvalidData, message)
-            })?;
-            by_id.insert(id, key);
+        let texts = [read(&file)?, read(&copy_path(&file))?];
+        let verified = texts[1]
+            .lines()
+            .filter_map(|line| line.rsplit_once(' '))
+            .filter_map(|(line, sum)| (checksum(line) == sum).then_some(line));
+        // A verified key replaces an unverified one.
+        let by_id = texts[0].lines().chain(verified).filter_map(parse_line).collect();
+        if texts != encode(&by_id) {
+            let result = replace(&file, &by_id);
+            tracing::warn!(?result, "rewriting a missing, outdated or damaged copy of the encryption keys");
         }
         *self.keys() = KeyFileState { file: Some(file), by_id };
         Ok(())
@@ -93,19 +98,28 @@ impl KeyFile {
     }
 }
 
-/// Replaces the file atomically and syncs it to disk.
+/// Atomically and durably replaces each file.
 fn replace(file: &Path, by_id: &BTreeMap<u64, [u8; 32]>) -> io::Result<()> {
-    let temporary = file.with_extension("new");
-    let mut temporary_file =
-        OpenOptions::new().write(true).create(true).truncate(true).mode(MODE).open(&temporary)?;
-    let text: String = by_id.iter().map(|(id, key)| format!("{id:016x} {}\n", hex(key))).collect();
-    temporary_file.write_all(text.as_bytes())?;
-    temporary_file.sync_all()?;
-    fs::rename(&temporary, file)?;
-    match file.parent() {
-        Some(directory) => File::open(directory)?.sync_all(),
-        None => Ok(()),
+    for (path, text) in [file, &copy_path(file)].into_iter().zip(encode(by_id)) {
+        write_durably(path, text.as_bytes(), MODE)
+            .map_err(|error| io::Error::other(format!("{:#}", anyhow::Error::new(error))))?;
     }
+    Ok(())
+}
+
+fn copy_path(file: &Path) -> PathBuf {
+    file.with_extension("keys.copy")
+}
+
+/// Returns the contents of both files.
+fn encode(by_id: &BTreeMap<u64, [u8; 32]>) -> [String; 2] {
+    let text: String = by_id.iter().map(|(id, key)| format!("{id:016x} {}\n", hex(key))).collect();
+    let copy = text.lines().map(|line| format!("{line} {}\n", checksum(line))).collect();
+    [text, copy]
+}
+
+fn checksum(line: &str) -> String {
+    hex(&Sha256::digest(line)[..4])
 }
 
 fn hex(bytes: &[u8]) -> String {
@@ -126,6 +140,7 @@ fn parse_line(line: &str) -> Option<(u64, [u8; 32])> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
@@ -149,10 +164,19 @@ mod tests {
     }
 
     #[test]
-    fn corrupt_file_error_names_line() {
+    fn damage_to_either_file_loses_no_key() {
         let directory = tempfile::tempdir().unwrap();
         let file = directory.path().join("secrets.keys");
-        fs::write(&file, format!("{:016x} {}\n01 xyz\n", 1, hex(&[1; 32]))).unwrap();
-        assert!(KeyFile::default().open(file).unwrap_err().to_string().contains("line 2"));
+        replace(&file, &BTreeMap::from([(1, [1; 32])])).unwrap();
+        for offset in 0..82 {
+            for path in [&file, &copy_path(&file)] {
+                let mut bytes = fs::read(path).unwrap();
+                bytes[offset] ^= 2;
+                fs::write(path, bytes).unwrap();
+                let keys = KeyFile::default();
+                keys.open(file.clone()).unwrap();
+                assert_eq!(keys.get(1), Some([1; 32]), "byte {offset} of {}", path.display());
+            }
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shardloom_api::entry_time::{CountedSince, Deployed, Since};
+use shardloom_api::entry_time::{CountedSince, Deployed, EntryTime, Since};
 use shardloom_api::manifest::Manifest;
 use shardloom_api::objects::{
     Erase, Erased, ObjectListQuery, Objects, RowPatch, RowPatchResult, Rows, RowsQuery,
@@ -11,7 +11,7 @@ use shardloom_api::workloads::{
     Deploy, RollBackQuery, State, UndeployQuery, Undeployed, Version, VersionChange, VersionState, Workload,
     WorkloadCanary, WorkloadDetails,
 };
-use shardloom_control::{TokenRole, WorkloadVersion};
+use shardloom_control::{Event, TokenRole, WorkloadVersion};
 use shardloom_protocol::peer::VersionCount;
 use shardloom_protocol::workload::WorkloadSpec;
 
@@ -47,7 +47,7 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<Work
         summary.shards = Some(canary.shards.iter().map(|shard| shard.0).collect());
     }
     let version = |retained_version: &Arc<WorkloadVersion>| Version {
-        deployed: Deployed::new(retained_version.deployed, server.entry_time(retained_version.deployed)),
+        deployed: Deployed::new(retained_version.deployed, deploy_time(&server, retained_version.deployed)),
         spec: redact(request.role, &retained_version.spec),
         ..version_row(
             workload,
@@ -63,6 +63,17 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<Work
         shard_count: view.shard_count(),
         versions: workload.retained.iter().map(version).collect(),
     })
+}
+
+/// A version that came from a backup was deployed at some time before its restore.
+fn deploy_time(server: &NodeServer, index: u64) -> Option<EntryTime> {
+    /// More events than one entry normally records.
+    const EVENTS_MAX: usize = 64;
+    let mut time = server.entry_time(index)?;
+    let events = server.cluster.events(index.saturating_sub(1), EVENTS_MAX).events;
+    time.is_upper_bound |=
+        events.iter().any(|(at, event)| *at == index && matches!(event, Event::BackupRestored { .. }));
+    Some(time)
 }
 
 /// Builds a workload's list entry, redacted for `role`.
@@ -230,13 +241,14 @@ pub async fn roll_back(
 }
 
 fn change_row(server: &NodeServer, name: String, outcome: VersionChangeOutcome) -> VersionChange {
-    let VersionChangeOutcome { version, before, canary, differences, since } = outcome;
+    let VersionChangeOutcome { version, before, canary, differences, notes, since } = outcome;
     VersionChange {
         name,
         version,
         before,
         canary,
         differences,
+        notes,
         since: Since::new(since, server.entry_time(since)),
     }
 }

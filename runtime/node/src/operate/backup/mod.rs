@@ -86,14 +86,17 @@ pub async fn read_local(server: &NodeServer, request: ReadShard) -> Result<Shard
     let Some(next_start) = rows.last().map(|row| shardloom_objects::rows::next_key(&row.key)) else {
         return Ok(ShardPart { bytes: backup_read.encoder.finish(), last: true });
     };
-    let is_included =
-        |row: &StateRow| !is_internal(row) && !row.split_key().is_ok_and(|(_, key)| is_feed_row(&key));
     let workload_rows: Vec<StateRow> = rows.into_iter().filter(is_included).collect();
     let bytes = backup_read.encoder.rows(&workload_rows).map_err(|error| transfer_error(&error))?;
     backup_read.next = (request.part + 1, next_start);
     backup_read.last_request = Instant::now();
     server.backup_reads.lock().insert(request.transfer, backup_read);
     Ok(ShardPart { bytes, last: false })
+}
+
+/// Returns whether a row belongs in a backup.
+pub fn is_included(row: &StateRow) -> bool {
+    !is_internal(row) && !row.split_key().is_ok_and(|(_, key)| is_feed_row(&key))
 }
 
 /// Returns whether a row belongs to an internal workload.

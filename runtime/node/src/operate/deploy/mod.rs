@@ -6,7 +6,9 @@ pub mod commit;
 pub mod comparison;
 pub mod differences;
 pub mod labels;
+pub mod removed_methods;
 pub mod sample_keys;
+mod skipped_nodes;
 
 use std::time::Duration;
 
@@ -169,6 +171,9 @@ pub async fn deploy(
         return Ok(DeployOutcome { version, is_unchanged: true, confirmed_by, diff, notes });
     }
 
+    if let Some(current) = current {
+        notes.extend(removed_methods::warnings(server, current, &spec).await);
+    }
     let command = match rollout {
         Rollout::All => ControlCommand::deploy(name.to_owned(), spec.clone(), base, labels),
         Rollout::Canary(share) => {
@@ -255,7 +260,8 @@ async fn validate_until(
 ) -> Result<ValidationReport, Problem> {
     check_spec(name, spec)?;
     let confirmed_by = compile_everywhere(server, &trials(name, spec), deadline).await?;
-    let notes = check_compatibility(server, name, spec).await?;
+    let mut notes = check_compatibility(server, name, spec).await?;
+    notes.extend(skipped_nodes::note(&server.cluster.view(), &confirmed_by));
     if let Some(function) = spec.shard_function {
         sample_keys::check_agreement(server, function, &confirmed_by).await?;
     }
@@ -485,7 +491,7 @@ pub async fn compile_everywhere(
             Err(_) => return Err(timed_out_locally(server)),
         }
     }
-    let view = server.cluster.view();
+    let view = skipped_nodes::await_returning(server).await;
     let other_nodes = view.live_nodes().filter(|node| *node != view.this_node);
     let replies = join_all(other_nodes.map(|node| async move {
         for trial in trials {

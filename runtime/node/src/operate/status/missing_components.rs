@@ -18,8 +18,9 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
             owned => format!("Calls to these workloads fail on the {owned} shard(s) that it owns"),
         };
         Some(format!(
-            "{failure}. The node keeps retrying. {impact}. Restart it with higher compilation limits, deploy \
-             another component, or stop the node"
+            "{failure}. The node keeps retrying. {impact}. Depending on the cause, restart it with \
+             higher compilation limits, deploy \
+             this or another component again, or stop the node"
         ))
     };
     reports.iter().filter_map(warning).collect()

@@ -108,7 +108,8 @@ impl TestNode {
 
         let compiler = Compiler { executable, arguments: vec![Compiler::ARGUMENT.into()] };
         let host = Host::new(HostOptions::new(data.path().join("components"), compiler)).unwrap();
-        let (client, metrics) = (Arc::new(ClusterClient::new(cluster.handle())), Arc::new(Metrics::new()));
+        let (client, metrics) =
+            (Arc::new(ClusterClient::new(cluster.handle(), None)), Arc::new(Metrics::new()));
         let server = NodeServer::new(client, host, metrics, setup.limits.clone(), timings.clone());
         if let Some(http) = &setup.http {
             server.http.set(http.clone()).unwrap();

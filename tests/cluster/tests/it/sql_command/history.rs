@@ -46,7 +46,7 @@ pub(super) fn migrates_large_object(cluster: &Cluster) -> Result<()> {
         &format!("{SCHEMA}; INSERT INTO projects(id) VALUES (1); INSERT INTO issues VALUES (1)"),
     ])?;
     call(json!([{ "set": "plan", "value": "gold" }]))?;
-    expect_error(call(json!(["SELECT 1"])), "already exists")?;
+    expect_error(call(json!(["SELECT 1"])), "--mark-applied")?;
     sql(&["--mark-applied", "1"])?;
     expect_output(sql(&["--mark-applied", "1"]), "\"acme\" has already applied the first 1 migration(s)\n")?;
     for _ in 0..2 {

@@ -42,6 +42,14 @@ fn imported_rows_survive() {
         expect_error(payer("uncounted"), "--mark-applied")?;
         cluster.cli(&["sql", "app", "uncounted", "--mark-applied", "3"])?;
         ensure!(payer("uncounted")?.contains("ada"));
+        let dump = "CREATE TABLE bills(id INTEGER PRIMARY KEY, payer); INSERT INTO bills VALUES (1, 'ada')";
+        for statement in [dump, "VACUUM"] {
+            cluster.cli(&["sql", "app", "dumped", "--write", statement])?;
+            expect_error(payer("dumped"), "--mark-applied")?;
+        }
+        cluster.cli(&["sql", "app", "dumped", "--mark-applied", "3"])?;
+        ensure!(payer("dumped")?.contains("ada"));
+
         import("zero", &["--mark-applied", "0"])?;
         ensure!(payer("zero")?.contains("[[null]]"), "the operator has asked for all migrations");
 

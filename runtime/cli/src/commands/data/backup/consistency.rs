@@ -64,17 +64,11 @@ impl<'a> ConsistencyGuard<'a> {
 
     /// Renews the operation for as long as `work` runs, and aborts it if `work` fails.
     pub(super) fn renew_during<T>(&self, work: impl FnOnce() -> anyhow::Result<T>) -> anyhow::Result<T> {
-        let result = thread::scope(|scope| {
-            let (_running, stopped) = mpsc::sync_channel::<()>(0);
-            scope.spawn(move || {
-                while stopped.recv_timeout(RENEWAL_INTERVAL) == Err(mpsc::RecvTimeoutError::Timeout) {
-                    *self.rejection.lock() = retain(self.client, &self.query)
-                        .err()
-                        .filter(|error| is_rejection(error, &[Code::Refused]));
-                }
-            });
-            work()
-        });
+        let renew = || {
+            *self.rejection.lock() =
+                retain(self.client, &self.query).err().filter(|error| is_rejection(error, &[Code::Refused]));
+        };
+        let result = repeat_during(RENEWAL_INTERVAL, renew, work);
         if let (Err(_), Basis::Operation(id)) = (&result, &self.basis) {
             // This only records the failure. If it fails too, the operation expires.
             let _ = operation_client::abort(self.client, *id);
@@ -161,5 +155,32 @@ fn retain(client: &Client, query: &BackupQuery) -> anyhow::Result<()> {
     match client.request(&RETAIN, "", query, &(), SHORT_TIMEOUT) {
         Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => Ok(()),
         result => Ok(result.map(drop)?),
+    }
+}
+
+fn repeat_during<T>(interval: Duration, action: impl Fn() + Send, work: impl FnOnce() -> T) -> T {
+    thread::scope(|scope| {
+        let (_running, stopped) = mpsc::sync_channel::<()>(0);
+        scope.spawn(move || {
+            while stopped.recv_timeout(interval) == Err(mpsc::RecvTimeoutError::Timeout) {
+                action();
+            }
+        });
+        work()
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn renews_while_one_step_blocks() {
+        let (renewed, renewals) = mpsc::sync_channel(3);
+        let renew = || {
+            let _ = renewed.try_send(());
+        };
+        let upload = || (0..3).all(|_| renewals.recv_timeout(Duration::from_secs(60)).is_ok());
+        assert!(repeat_during(Duration::from_millis(1), renew, upload));
     }
 }

@@ -228,6 +228,9 @@ pub(crate) fn write_backup(
             if !guard.is_intact()? {
                 return Ok(None);
             }
+            if !manifest.fences.is_empty() {
+                manifest.fences.retain_held(&client.read(&STATUS)?.value.fences);
+            }
             names.extend(overrides.clone());
             manifest.shards = target.remove_delivered(manifest.shards)?;
             metadata::save(client, target, &mut manifest, names)?;

@@ -20,8 +20,9 @@ use serde_json::json;
 use shardloom_api::calendar;
 use shardloom_api::operations::OperationList;
 use shardloom_api::status::{STATUS, Status};
+use shardloom_protocol::grant::Grant;
 use shardloom_protocol::saved::SavedWorkloadState;
-use shardloom_protocol::workload::StateScope;
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use super::backup::describe_partial;
 use crate::client::Client;
@@ -138,6 +139,7 @@ impl Restore {
         }
         if let Some(unknown) = self.workload.iter().find(|name| !names.contains_key(*name)) {
             let known_names: Vec<&str> = names.keys().map(String::as_str).collect();
+            ensure!(!known_names.is_empty(), "the backup has no workloads");
             bail!("the backup has no workload {unknown:?}; it contains: {}", known_names.join(", "));
         }
         match (&self.workload[..], &self.key) {
@@ -197,6 +199,13 @@ impl Restore {
         for change in &access_changes {
             output::print_stderr(format!("shardloom: warning: {change}"));
         }
+        for other in message_peers(client, &names)? {
+            output::print_stderr(format!(
+                "shardloom: warning: {other} can exchange messages with {name_list}, but is not restored. If the \
+                 restore moves objects, or is from another cluster, messages in flight between them can be \
+                 reordered, repeated or lost. To avoid that, add --workload {other}"
+            ));
+        }
         for name in reshard::changed_functions(client, &names)? {
             output::print_stderr(format!(
                 "shardloom: warning: the restore replaces the shard function of {name}. Later deploys must \
@@ -237,7 +246,7 @@ impl Restore {
              --yes if you accept that the writes in between will be lost"
         );
         let loss = if manifest.cluster != status.cluster_id {
-            format!("It is from another cluster, {}. Any state here will be lost", manifest.cluster)
+            format!("It is from another cluster (ID: {}). Any state here will be lost", manifest.cluster)
         } else if manifest.is_partial() {
             "All later changes, and the state on the shards that it lacks, will be lost".to_owned()
         } else if self.workload.iter().all(|name| status.fences.has_held_since(&manifest.fences, name)) {
@@ -284,7 +293,8 @@ impl Restore {
                 text.push_str(&format!(", from a backup of {} shard(s)", manifest.shard_count));
             }
             let time = calendar::format_utc(manifest.begun_at_unix_s.saturating_mul(1_000));
-            let is_fenced = manifest.workloads.iter().all(|workload| manifest.fences.covers(&workload.name));
+            let is_fenced = !manifest.fences.is_empty()
+                && manifest.workloads.iter().all(|workload| manifest.fences.covers(&workload.name));
             let fence = if is_fenced { "under a write fence" } else { "and lacks any later writes" };
             text.push_str(&format!("\nthe backup was taken at {time}, {fence}"));
             for (setting, value) in &config.set {
@@ -293,7 +303,7 @@ impl Restore {
             for follow_up in &config.skipped {
                 text.push_str(&format!("\n{follow_up}"));
             }
-            if self.no_deploy {
+            if workloads < job.names.len() {
                 text.push_str(PAUSED_UNTIL_DEPLOYED);
             }
             text + &follow_up.instructions()
@@ -329,6 +339,28 @@ fn access_changes(
         }
     }
     Ok(changes)
+}
+
+/// Returns the deployed workloads outside the restore that may send to, or receive from, one inside it.
+fn message_peers(
+    client: &Client,
+    names: &BTreeMap<String, SavedWorkloadState>,
+) -> anyhow::Result<Vec<String>> {
+    let may_send =
+        |spec: &WorkloadSpec, to: &String| spec.grants.contains(&Grant::Call { workload: to.clone() });
+    let mut others = client.read(&shardloom_api::workloads::LIST)?.value;
+    others.retain(|other| !names.contains_key(&other.name));
+    others.retain(|other| {
+        names.iter().any(|(name, saved)| match saved {
+            SavedWorkloadState::Deployed(saved)
+                if saved.running().any(|version| may_send(&version.spec, &other.name)) =>
+            {
+                true
+            }
+            _ => may_send(&other.spec, name),
+        })
+    });
+    Ok(others.into_iter().map(|other| other.name).collect())
 }
 
 fn abort_restore(

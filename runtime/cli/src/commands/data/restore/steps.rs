@@ -21,9 +21,9 @@ use shardloom_protocol::shard_file::encode_rows;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::commands::data::buckets;
-use crate::progress;
 use crate::shard_work::with_retry;
 use crate::upload::upload_bytes;
+use crate::{output, progress};
 
 /// Size of the rows in one request, below a node's body limit.
 const BATCH_BYTES: usize = 768 << 10;
@@ -64,6 +64,9 @@ impl VerifiedBackup {
     pub(crate) fn open(location: &Path, own_cluster: Option<&str>) -> anyhow::Result<VerifiedBackup> {
         let Some(url) = BucketUrl::detect(location)? else {
             let (directory, manifest, digest) = BackupDir::open(location)?;
+            for warning in &manifest.salvage_warnings {
+                output::print_stderr(format!("shardloom: warning: this backup was salvaged: {warning}"));
+            }
             return VerifiedBackup::verify(location.to_owned(), Box::new(directory), manifest, digest);
         };
         let bucket = buckets::open(&url)?;

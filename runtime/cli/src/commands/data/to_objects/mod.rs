@@ -41,7 +41,7 @@ use super::restore::partial;
 use super::restore::steps::{RowSource, VerifiedBackup};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
-use crate::prompt::{self, PromptMode};
+use crate::prompt::PromptMode;
 use crate::{operation_client, output};
 use row_pattern::RowPattern;
 
@@ -78,7 +78,7 @@ pub struct ToObjects {
     /// Check that every row maps to an object, without changing anything.
     #[arg(long)]
     check: bool,
-    /// Do not prompt for confirmation. When not run in a terminal, the command proceeds without prompting.
+    /// Do not prompt for confirmation. When not run in a terminal, the command warns and proceeds.
     #[arg(long, short)]
     yes: bool,
 }
@@ -313,12 +313,10 @@ impl ToObjects {
                 senders.join(", ")
             ));
         }
-        if PromptMode::detect(self.yes) == PromptMode::NonInteractive {
-            return Ok(());
-        }
-        prompt::confirm(&format!(
+        PromptMode::detect(self.yes).guard(&format!(
             "{name} will be split into {objects} object(s), each with access to only its own rows. The \
-             workload will be offline until the conversion completes."
+             workload will be offline until the conversion completes. If this command is interrupted, or \
+             overlaps a restore or another conversion, it stays offline until you run the command again."
         ))
     }
 

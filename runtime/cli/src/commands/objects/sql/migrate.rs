@@ -19,9 +19,9 @@ use super::export;
 use super::local_copy::{LocalCopy, read_stamp};
 use crate::client::Client;
 use crate::global::Global;
-use crate::progress;
 use crate::shard_work::with_retry_if;
 use crate::staged_object::is_rejection;
+use crate::{output, progress};
 
 const COUNT_APPLIED: &str = "SELECT count(*) FROM _shardloom_migrations";
 
@@ -61,6 +61,12 @@ impl Migrate {
         );
         if count > count_before {
             self.upload(&client, &copy, stamp)?;
+        }
+        if let Some(last) = paths[..count_before].last() {
+            output::print_stderr(format!(
+                "shardloom: skipped the files up to {}, because {key:?} records {count_before} migration(s)",
+                last.display()
+            ));
         }
         let applied = &paths[count_before..];
         global.output().print(&json!({ "applied": applied, "total": count }), || {

@@ -159,9 +159,7 @@ fn read_statement(argument: Option<String>) -> anyhow::Result<Option<String>> {
                 !bytes.starts_with(file_header::MAGIC),
                 "the input is an SQLite file: pass it to --import"
             );
-            let text = decode(&bytes).context("cannot read standard input")?;
-            // In SQLite, only a line feed ends a comment.
-            if text.trim().contains('\n') { text } else { text.replace('\r', "\n") }
+            decode(&bytes).context("cannot read standard input")?
         }
     };
     ensure!(
