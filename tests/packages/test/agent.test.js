@@ -33,6 +33,8 @@ describe("the agent example", { timeout: 900_000 }, () => {
   before(async () => {
     [node, model] = [await TestNode.start(3), await startModel()];
     ({ cluster } = node);
+    // The shard can return to the same node after every kill, and the fourth would quarantine it.
+    await cluster.command("settings", "set", "flap_limit=0");
     client = new Client(NODES.map((index) => cluster.url(index)), { triesMax: 100 });
     flags = ["--config", `OPENAI_BASE_URL=${model.url}/v1`, "--config", "OPENAI_API_KEY=test-key", "--grant", "call:mailbox", ...model.grant];
     await node.deploy("mailbox", "../../examples/agent/mailbox.ts");
