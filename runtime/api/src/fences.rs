@@ -25,7 +25,7 @@ pub const FENCE_CLUSTER: Endpoint<(), (), Fences> =
 pub const UNFENCE_CLUSTER: Endpoint<(), (), Fences> =
     Endpoint::new(Verb::Delete, CLUSTER_PATH, Admin, Cluster, "Lift the cluster's write fence");
 
-/// Write fences, each with the Raft log index at which it was set.
+/// Write fences, each with a random ID that lasts until it is lifted.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct Fences {

@@ -122,7 +122,8 @@ pub fn can_retry_elsewhere(problem: &Problem) -> bool {
 }
 
 /// The hint for when no node is listening.
-pub const NO_NODE_HINT: &str = "start a node with `shardloom dev`, or specify a running node with --server";
+pub const NO_NODE_HINT: &str =
+    "start the node (for development, `shardloom dev`), or specify a running node with --server";
 
 const UNKNOWN_HOST_HINT: &str = "cannot resolve the hostname; check --server";
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// The fences in force, each with the index of the entry that set it. Only an operator lifts a fence, so it
+/// The fences in force, each with its ID. Only an operator lifts a fence, so it
 /// outlasts deploys, undeploys and restores.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Fences {

@@ -18,13 +18,13 @@ fn level_11_encoding_is_stable() {
     let index = state.last.unwrap().index;
     let name = state.control.as_ref().unwrap().workloads.keys().next().unwrap().clone();
     let raise = RaiseLevel { level: FormatLevel(11), proven: [1, 4, 5].map(NodeId).into() };
-    let fence = |workload| ControlCommand::SetFence(SetFence { workload, is_fenced: true });
+    let fence = |workload, id| ControlCommand::SetFence(SetFence { workload, id: Some(id) });
     let operation = index + 5;
     let commands = vec![
         ("raise-level", ControlCommand::RaiseLevel(raise)),
-        ("fence-workload", fence(Some(name.clone()))),
-        ("fence-cluster", fence(None)),
-        ("fence-cluster-again", fence(None)),
+        ("fence-workload", fence(Some(name.clone()), index + 2)),
+        ("fence-cluster", fence(None, index + 3)),
+        ("fence-cluster-again", fence(None, index + 4)),
         ("begin-backup", ControlCommand::RetainForBackup(RetainForBackup { backup: 7, until: Some(300) })),
         ("expire-backup", AdminStep::Expire { operation }.into()),
         ("commit-backup", AdminStep::CommitBackup { operation, unix_ms: Some(400) }.into()),

@@ -12,7 +12,9 @@ use crate::state::ControlState;
 pub struct SetFence {
     /// The workload, or `None` for the whole cluster.
     pub workload: Option<String>,
-    pub is_fenced: bool,
+    /// The random ID of the fence to set, or `None` to lift the fence. A log index would repeat in a copy of
+    /// the cluster.
+    pub id: Option<u64>,
 }
 
 impl Operation for SetFence {
@@ -23,19 +25,19 @@ impl Operation for SetFence {
     fn apply(
         &self,
         state: &mut ControlState,
-        context: &mut ApplyContext,
+        _: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let fences = &mut state.fences;
-        // A repeated command keeps the first index, which tells a restore that no handler has written since.
+        // A repeated command keeps the first ID, which tells a restore that no handler has written since.
         let Some(name) = &self.workload else {
-            fences.cluster = self.is_fenced.then(|| fences.cluster.unwrap_or(context.index));
+            fences.cluster = self.id.map(|id| fences.cluster.unwrap_or(id));
             return Ok(ControlOutcome::Done);
         };
         if !state.workloads.contains_key(name) && !fences.workloads.contains_key(name) {
             return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         }
-        if self.is_fenced {
-            fences.workloads.entry(name.clone()).or_insert(context.index);
+        if let Some(id) = self.id {
+            fences.workloads.entry(name.clone()).or_insert(id);
         } else {
             fences.workloads.remove(name);
         }
@@ -47,7 +49,7 @@ impl Operation for SetFence {
     }
 
     fn audit_summary(&self) -> Option<AuditSummary> {
-        let verb = if self.is_fenced { "fence" } else { "unfence" };
+        let verb = if self.id.is_some() { "fence" } else { "unfence" };
         plain_summary(format!("{verb} {}", self.workload.as_deref().unwrap_or("the cluster")))
     }
 }

@@ -32,7 +32,7 @@ pub async fn set(
     authorization: &AuthorizedAction,
     change: SetFence,
 ) -> Result<(), Problem> {
-    let is_fenced = change.is_fenced;
+    let is_fenced = change.id.is_some();
     let entry =
         server.cluster.write_and_await_all_nodes(authorization, ControlCommand::SetFence(change)).await?;
     if is_fenced { settle_all(server, entry.index).await } else { Ok(()) }

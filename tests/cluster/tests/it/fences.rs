@@ -1,8 +1,8 @@
 //! Write fences.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::thread;
 use std::time::Duration;
+use std::{fs, thread};
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
@@ -10,6 +10,7 @@ use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, until};
 
+use crate::corruption::copy;
 use crate::upgrades::wait_for_latest_format_level;
 
 const KEYS: [&str; 4] = ["acme:ada", "acme:bob", "globex:cy", "initech:di"];
@@ -128,5 +129,32 @@ fn timers_and_messages_wait_for_a_fence() {
         );
         cluster.cli(&["unfence", "fenced"])?;
         wait_for_both("fenced")
+    });
+}
+
+#[test]
+fn backup_of_a_copy_does_not_match_the_fence_of_the_original() {
+    with_cluster(options(1), |cluster| {
+        deploy(cluster)?;
+        cluster.terminate(0)?;
+        let data = cluster.node(0).data_directory();
+        let original = data.with_extension("original");
+        copy(&data, &original)?;
+        let backup = cluster.directory().join("backup").display().to_string();
+        cluster.restart(0)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
+        cluster.cli(&["fence", "w"])?;
+        cluster.cli(&["backup", &backup])?;
+
+        cluster.kill(0)?;
+        fs::remove_dir_all(&data)?;
+        fs::rename(&original, &data)?;
+        cluster.restart(0)?;
+        cluster.wait_until_settled(READY_TIMEOUT)?;
+        cluster.call(0, "w", KEYS[0], "add", b"1")?.ensure_ok()?;
+        cluster.cli(&["fence", "w"])?;
+        let result = cluster.cli(&["restore", &backup, "--workload=w", "--shard-function=w=built-in"]);
+        ensure!(result.is_err_and(|error| error.to_string().contains("current fence")));
+        Ok(())
     });
 }

@@ -50,7 +50,7 @@ impl Placements {
             let options = match evidence {
                 Evidence::NoValues => "its original options",
                 Evidence::ShardScope => "--state-scope shard, and its shard function if it had one",
-                Evidence::ObjectScope => "--state-scope object",
+                Evidence::ObjectScope => "--state-scope object, and its shard function if it had one",
                 Evidence::CustomFunction => "--state-scope object and its original --shard-function",
             };
             warnings.push(format!("deploy {name} with {options}"));

@@ -85,6 +85,11 @@ impl Report {
         let mut lines =
             vec![if self.tables.is_empty() { "no tables".to_owned() } else { tables.to_string() }];
         lines.extend(self.shards.iter().map(describe_shards));
+        let is_lost =
+            |table: &TableRow| matches!(table.condition, TableCondition::Damaged | TableCondition::Missing);
+        if self.tables.iter().any(is_lost) && self.shards.keys().eq([&ShardCondition::Intact]) {
+            lines.push("the damage has cost no rows, or the write-ahead log still has them".to_owned());
+        }
         lines.extend(self.warnings.iter().map(|warning| format!("warning: {warning}")));
         let flag =
             if self.shards.keys().all(|condition| condition.has_state()) { "" } else { " --allow-partial" };
@@ -126,7 +131,9 @@ fn warnings(node: &SalvagedNode) -> Vec<String> {
 fn describe_shards((condition, shards): (&ShardCondition, &Vec<u32>)) -> String {
     let condition = match condition {
         ShardCondition::Intact => "intact",
-        ShardCondition::Unverified => "unverified (writes may be missing)",
+        ShardCondition::Unverified => {
+            "unverified (the log or the manifest is incomplete, so writes may be missing)"
+        }
         ShardCondition::Outdated => "outdated (the newest writes are lost)",
         ShardCondition::Damaged => "damaged (cannot be saved)",
         ShardCondition::Absent => "absent (cannot be saved)",

@@ -25,7 +25,7 @@ fn change_the_shard_function() {
 
         // A new fence does not make the old backup current.
         operator.step(&["fence", "w"])?;
-        operator.step_once(&restore, "older than the fence")?;
+        operator.step_once(&restore, "not taken under the current fence")?;
         operator.step(&["unfence", "w"]).map(drop)
     });
 }

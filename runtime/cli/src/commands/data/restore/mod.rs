@@ -242,11 +242,11 @@ impl Restore {
         let is_move = !self.shard_function.is_empty() && manifest.cluster == status.cluster_id;
         ensure!(
             self.yes || !is_move || !self.workload.iter().any(is_stale),
-            "the backup taken at {time} is older than the fence; nothing was changed. Take a new backup, or add \
-             --yes if you accept that the writes in between will be lost"
+            "the backup of {time} was not taken under the current fence; nothing was changed. Take a new \
+             backup, or add --yes if you accept that the writes in between will be lost"
         );
         let loss = if manifest.cluster != status.cluster_id {
-            format!("It is from another cluster (ID: {}). Any state here will be lost", manifest.cluster)
+            format!("It is from another cluster (ID: {}). The replaced state will be lost", manifest.cluster)
         } else if manifest.is_partial() {
             "All later changes, and the state on the shards that it lacks, will be lost".to_owned()
         } else if self.workload.iter().all(|name| status.fences.has_held_since(&manifest.fences, name)) {
