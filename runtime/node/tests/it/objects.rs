@@ -305,7 +305,7 @@ async fn read_only_methods_run_concurrently() {
     };
     assert_eq!((deploy("shard").await, deploy("object").await), (400, 200));
     let rejection = client.call("w", "a", "note", b"1").await;
-    assert!(rejection.status == 500 && rejection.text().contains("--read-only note"), "{}", rejection.text());
+    assert!(rejection.status == 422 && rejection.text().contains("--read-only note"), "{}", rejection.text());
     // Reads are monotonic.
     let add = async {
         for total in 1..=100 {

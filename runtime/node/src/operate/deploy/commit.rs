@@ -145,7 +145,7 @@ async fn check_objects(
             let detail = format!(
                 "the new shard function of {name} may move keys that cannot be checked: {hashed_keys}, and \
                  the two functions disagree on the sample key {key:?}. Nothing was changed. Deploy again \
-                 when the records have expired. Or stop the workload's traffic, and run `shardloom backup \
+                 when the records have expired. Or run `shardloom fence {name}` and `shardloom backup \
                  DIR`, then `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
             );
             return Err(Problem::new(Code::Refused, detail));
@@ -197,7 +197,7 @@ fn rejection(name: &str, reason: &str, change: &ControlCommand) -> Problem {
     let detail = format!(
         "the new shard function of {name} {reason}. Nothing was changed. To keep the current function, \
          deploy without --shard-function and without shard_function in shardloom.toml. To count the objects that would move, run `shardloom shard-function try FILE \
-         --workload {name}`. To move them, stop the workload's traffic, and run `shardloom backup DIR`, then \
+         --workload {name}`. To move them, run `shardloom fence {name}` and `shardloom backup DIR`, then \
          `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
     );
     Problem::new(Code::Refused, detail)

@@ -21,7 +21,7 @@ use self::report::Report;
 pub(super) const ADVICE: &str =
     "If no other node has this data, `shardloom salvage --data DIR` shows how much can be recovered";
 
-/// Check a stopped node's data, and save its readable shards as a backup.
+/// Save a stopped node's readable shards as a backup.
 ///
 /// Verifies the tables and the write-ahead log, and lists the condition of each table and shard. The data
 /// directory is never changed, and may be read-only. Damaged tables need temporary space in `TMPDIR`.

@@ -26,6 +26,11 @@ fn change_the_shard_function() {
         // A new fence does not make the old backup current.
         operator.step(&["fence", "w"])?;
         operator.step_once(&restore, "not taken under the current fence")?;
+        let staging = Cluster::start_with(options(1)?)?;
+        wait_for_latest_format_level(&staging)?;
+        staging.deploy("counter", "w", &["--state-scope=object"])?;
+        staging.cli(&["fence", "w"])?;
+        ensure!(staging.cli(&restore).is_err_and(|error| error.to_string().contains("current fence")));
         operator.step(&["unfence", "w"]).map(drop)
     });
 }

@@ -194,7 +194,8 @@ impl Restore {
         global: &Global,
     ) -> anyhow::Result<()> {
         let name_list = Vec::from_iter(names.keys().map(String::as_str)).join(", ");
-        let versions = if self.no_deploy { "" } else { " and versions" };
+        let has_versions = names.values().any(|saved| matches!(saved, SavedWorkloadState::Deployed(_)));
+        let versions = if has_versions { " and versions" } else { "" };
         let access_changes = access_changes(client, &names)?;
         for change in &access_changes {
             output::print_stderr(format!("shardloom: warning: {change}"));
@@ -239,14 +240,18 @@ impl Restore {
         let is_stale = |name: &String| {
             status.fences.covers(name) && !status.fences.has_held_since(&manifest.fences, name)
         };
-        let is_move = !self.shard_function.is_empty() && manifest.cluster == status.cluster_id;
+        let is_move = !self.shard_function.is_empty();
         ensure!(
             self.yes || !is_move || !self.workload.iter().any(is_stale),
             "the backup of {time} was not taken under the current fence; nothing was changed. Take a new \
              backup, or add --yes if you accept that the writes in between will be lost"
         );
+        let partial = if manifest.is_partial() { ", including that on the shards that it lacks" } else { "" };
         let loss = if manifest.cluster != status.cluster_id {
-            format!("It is from another cluster (ID: {}). The replaced state will be lost", manifest.cluster)
+            format!(
+                "It is from another cluster (ID: {}). The replaced state will be lost{partial}",
+                manifest.cluster
+            )
         } else if manifest.is_partial() {
             "All later changes, and the state on the shards that it lacks, will be lost".to_owned()
         } else if self.workload.iter().all(|name| status.fences.has_held_since(&manifest.fences, name)) {

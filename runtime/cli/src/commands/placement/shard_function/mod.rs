@@ -123,7 +123,7 @@ impl Trial {
             ));
         } else if moved.count > 0 {
             distribution.notes.push(format!(
-                "a deploy would reject this function. To move the objects, stop the workload's traffic, and \
+                "a deploy would reject this function. To move the objects, run `shardloom fence {name}`, and \
                  run `shardloom backup DIR`, then `shardloom restore DIR --workload {name} \
                  --shard-function {name}=FILE`"
             ));
