@@ -108,5 +108,3 @@ pub const BOUND_MESSAGE_IDS: FormatLevel = FormatLevel(11);
 pub const API_TUNNELS: FormatLevel = FormatLevel(11);
 /// Owners run an admin's calls without authenticating a caller.
 pub const ADMIN_CALLS: FormatLevel = FormatLevel(11);
-/// A restore keeps the deploy times of the versions that the cluster still has.
-pub const DEPLOY_TIMES: FormatLevel = FormatLevel(11);

@@ -171,11 +171,6 @@ impl ControlState {
         let mut workloads = Vec::new();
         for (name, saved_name) in names {
             let saved_name = self.with_deployed_versions(&name, saved_name);
-            let replaced = self
-                .workloads
-                .get(&name)
-                .filter(|_| self.level() >= features::DEPLOY_TIMES)
-                .map(Workload::retained_versions);
             if self.workloads.contains_key(&name) {
                 self.undeploy(index, &name)?;
                 self.clear_undeployed_placement(&name);
@@ -189,7 +184,6 @@ impl ControlState {
                         return Err(RestoreError::Malformed { name }.into());
                     };
                     workload.newest = workload.newest.max(newest);
-                    keep_deploy_times(&mut workload, &replaced.unwrap_or_default());
                     workloads.push((name, workload, labels));
                 }
                 SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
@@ -226,18 +220,6 @@ impl ControlState {
         self.end_restore_operation(index, restore, EndReason::Completed);
         self.record_event(index, Event::BackupRestored { backup, workloads: count });
         Ok(())
-    }
-}
-
-fn keep_deploy_times(workload: &mut Workload, replaced: &[Arc<WorkloadVersion>]) {
-    let canary = workload.canary.as_mut().map(|canary| &mut canary.tried);
-    for version in workload.others.values_mut().chain([&mut workload.current]).chain(canary) {
-        let is_same = |old: &&Arc<WorkloadVersion>| {
-            old.version == version.version && old.spec.component == version.spec.component
-        };
-        if let Some(old) = replaced.iter().find(is_same) {
-            Arc::make_mut(version).deployed = old.deployed;
-        }
     }
 }
 

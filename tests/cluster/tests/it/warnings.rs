@@ -93,11 +93,8 @@ fn restore_does_not_pass_for_a_deploy() {
         };
         let backup = cluster.directory().join("backup").display().to_string();
         cluster.deploy("counter", "w", &[])?;
-        let original = version()?;
+        ensure!(version()?["deployed_at_is_latest"].is_null());
         cluster.cli(&["backup", &backup])?;
-        cluster.cli(&["restore", &backup, "--workload=w"])?;
-        ensure!(original["deployed"].is_u64() && version()?["deployed"] == original["deployed"]);
-        cluster.cli(&["undeploy", "w"])?;
         cluster.cli(&["restore", &backup, "--workload=w"])?;
         ensure!(version()?["deployed_at_is_latest"] == true);
         Ok(())
