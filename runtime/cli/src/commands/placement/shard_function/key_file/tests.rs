@@ -83,3 +83,10 @@ fn errors_name_the_cause() {
         assert!(error.contains(expected), "{error}");
     }
 }
+
+#[test]
+fn pasted_decoration_is_reported() {
+    let parse = |text: &str| super::parse(text.into(), false, &KeyFormat::default());
+    assert!(parse("```\na\n```\n").unwrap_err().to_string().contains("Markdown"));
+    assert!(parse("a\nb\nTotal\n").unwrap().notes[0].contains("holds totals"));
+}
