@@ -1,5 +1,7 @@
 //! Workflow runs: the rows that the SDKs' workflow libraries store in an object.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -27,14 +29,49 @@ pub const SHOW: Endpoint<WorkflowQuery, (), WorkflowDetails> = Endpoint::new(
     "Show a workflow run and its steps",
 );
 
-/// Signals or cancels a run, whatever callers the workload and its `authorize` accept. Needs format level 11.
+/// Changes a run, whatever callers the workload and its `authorize` accept. Needs format level 11.
 pub const CHANGE: Endpoint<(), WorkflowChange, WorkflowChanged> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/workflow",
     Admin,
     Workload,
-    "Signal or cancel a workflow run",
+    "Signal, resume or cancel a workflow run",
 );
+/// Like [`CHANGE`], for several runs.
+pub const CHANGE_MANY: Endpoint<(), WorkflowBatch, WorkflowBatchResult> = Endpoint::new(
+    Verb::Post,
+    "/v1/workloads/{name}/workflows",
+    Admin,
+    Workload,
+    "Resume or cancel several workflow runs",
+);
+
+/// Maximum number of runs in a batch. A batch takes seconds, and has one entry in the audit log.
+pub const BATCH_RUNS_MAX: usize = 100;
+
+/// An admin's change to several runs.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct WorkflowBatch {
+    /// The keys of up to 100 runs.
+    pub keys: Vec<String>,
+    /// `resume` or `cancel`.
+    pub method: String,
+    /// The arguments, as for a single run.
+    pub arguments: Vec<Value>,
+    /// A run that no longer matches these filters is not changed. `after` and `limit` are ignored.
+    pub filter: WorkflowListQuery,
+}
+
+/// The result of a batch. A key that is not listed needed no change.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct WorkflowBatchResult {
+    /// The keys of the changed runs.
+    pub changed: Vec<String>,
+    /// The errors, by key.
+    pub errors: BTreeMap<String, String>,
+}
 
 /// An admin's change to a run.
 #[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
@@ -42,9 +79,10 @@ pub const CHANGE: Endpoint<(), WorkflowChange, WorkflowChanged> = Endpoint::new(
 pub struct WorkflowChange {
     /// The key of the run.
     pub key: String,
-    /// `signal` or `cancel`.
+    /// `signal`, `resume` or `cancel`.
     pub method: String,
-    /// The name and value of a signal, or the optional reason for a cancellation.
+    /// The name and value of a signal, the optional reason for a cancellation, or for `resume` an optional
+    /// `{"skipUnreached": true}`.
     #[serde(default)]
     pub arguments: Vec<Value>,
 }
@@ -53,7 +91,7 @@ pub struct WorkflowChange {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct WorkflowChanged {
-    /// False if the run had already finished.
+    /// False if the run had already finished, or did not need to be resumed.
     pub changed: bool,
 }
 
@@ -67,12 +105,28 @@ pub struct WorkflowListQuery {
     /// Return only runs with this status.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub status: Option<WorkflowStatus>,
+    /// Return only stalled runs.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub stalled: bool,
+    /// Return only runs that last ran on this version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
     /// Return only runs after this key. Pass `next` from the previous page.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub after: Option<String>,
     /// The maximum number of results, up to 1,000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
+}
+
+impl WorkflowListQuery {
+    /// Returns whether a run passes the filters.
+    pub fn matches(&self, run: &WorkflowRun) -> bool {
+        run.key.starts_with(&self.prefix)
+            && self.status.is_none_or(|status| run.status == status)
+            && (!self.stalled || run.stall.is_some())
+            && self.version.is_none_or(|version| run.version == Some(version))
+    }
 }
 
 /// A page of runs. A request examines at most 1,000 objects, so even an empty page can have a `next`.
@@ -114,6 +168,29 @@ pub struct WorkflowRun {
     pub updated_unix_ms: Option<u64>,
     /// The error of a failed run, or the reason for a cancellation.
     pub error: Option<String>,
+    /// The version that the run last ran on. Null if its SDK is older than 0.2.0.
+    pub version: Option<u64>,
+    /// The reason why the run cannot continue until it is resumed.
+    pub stall: Option<WorkflowStall>,
+    /// Whether a failed or cancelled run has compensations left to run.
+    pub compensating: bool,
+}
+
+impl WorkflowRun {
+    /// Returns whether the run has steps left to run.
+    pub fn is_active(&self) -> bool {
+        self.compensating || !self.status.is_finished()
+    }
+}
+
+/// The reason for a stall.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct WorkflowStall {
+    /// The kind of problem, such as `bug`, `retries` or `dead-letter`.
+    pub code: String,
+    /// The details.
+    pub message: String,
 }
 
 /// A run with its steps.
@@ -148,7 +225,7 @@ pub struct WorkflowStep {
     pub name: String,
     /// The number of earlier steps with the same name.
     pub count: u32,
-    /// The kind of step: `do`, `sleep` or `wait`.
+    /// The kind of step: `do`, `sleep`, `wait`, `call`, `compensation` or `patch`.
     pub kind: String,
     /// The step's status.
     pub status: WorkflowStatus,
@@ -162,6 +239,10 @@ pub struct WorkflowStep {
     pub wake_unix_ms: Option<u64>,
     /// Whether a `wait` completed without its signal.
     pub timed_out: bool,
+    /// Whether the run has continued without reaching this step again.
+    pub skipped: bool,
+    /// Whether the step has stalled the run.
+    pub stalled: bool,
     /// The error of the last attempt.
     pub error: Option<String>,
 }

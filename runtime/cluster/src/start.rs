@@ -510,6 +510,6 @@ fn make_shell(
         events: links.events,
         incoming: links.incoming,
         me: me.node,
-        tick: timing.tick,
+        timing,
     }))
 }

@@ -108,3 +108,7 @@ pub const BOUND_MESSAGE_IDS: FormatLevel = FormatLevel(11);
 pub const API_TUNNELS: FormatLevel = FormatLevel(11);
 /// Owners run an admin's calls without authenticating a caller.
 pub const ADMIN_CALLS: FormatLevel = FormatLevel(11);
+/// Owners delay planned changes for long calls.
+pub const MOVE_WAITS: FormatLevel = FormatLevel(11);
+/// Handlers can send ephemeral frames to WebSockets.
+pub const EPHEMERAL_FRAMES: FormatLevel = FormatLevel(11);

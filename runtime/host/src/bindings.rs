@@ -21,7 +21,8 @@ pub(crate) mod shard_handler {
 pub(crate) mod class {
     wasmtime::component::bindgen!({
         path: "../../wit",
-        interfaces: "import shardloom:shard/sockets@0.1.0; import shardloom:shard/transaction@0.1.0;",
+        interfaces: "import shardloom:shard/sockets@0.1.0; import shardloom:shard/transaction@0.1.0;
+                     import shardloom:shard/ephemeral-frames@0.1.0;",
         imports: { default: trappable },
         with: { "shardloom:shard/feed": crate::bindings::shard_handler::shardloom::shard::feed },
     });

@@ -43,7 +43,7 @@ impl Guest {
         })?);
         if let (Ok(()), Some(gateway)) = (&result, &self.gateway) {
             let object = ObjectName { workload: self.info.workload.to_string(), key: self.key.clone() };
-            gateway.send_ephemeral(self.info.shard, self.info.epoch, object, event);
+            gateway.send_ephemeral(self.info.shard, self.info.epoch, object, event, None);
         }
         Ok(result)
     }

@@ -2,7 +2,7 @@
 //! subscribers.
 
 use futures::future::BoxFuture;
-use shardloom_protocol::live::{FeedEvent, ObjectName};
+use shardloom_protocol::live::{FeedEvent, FrameRecipients, ObjectName};
 use shardloom_sharding::ids::{Epoch, ShardId};
 
 /// A query sent by a handler.
@@ -40,6 +40,13 @@ pub trait ObjectGateway: Send + Sync {
     fn query(&self, query: GuestQuery) -> BoxFuture<'static, Result<Vec<u8>, GuestQueryError>>;
 
     /// Sends an ephemeral event to the subscribers of an object on this shard. The event is dropped if there
-    /// are no subscribers or no capacity.
-    fn send_ephemeral(&self, shard: ShardId, epoch: Epoch, object: ObjectName, event: FeedEvent);
+    /// are no subscribers or no capacity. With `sockets`, it is a frame that only those receive.
+    fn send_ephemeral(
+        &self,
+        shard: ShardId,
+        epoch: Epoch,
+        object: ObjectName,
+        event: FeedEvent,
+        sockets: Option<FrameRecipients>,
+    );
 }

@@ -2,7 +2,7 @@
 
 use wasmtime::component::{HasSelf, Linker};
 
-use crate::bindings::class::shardloom::shard::{sockets, transaction};
+use crate::bindings::class::shardloom::shard::{ephemeral_frames, sockets, transaction};
 use crate::bindings::crypto::shardloom::shard::crypto;
 use crate::bindings::shard_handler::shardloom::shard::{
     binary_feed, calendar, erasure, expiry, feed, messages, questions, ranges, shard_info, store, timers,
@@ -38,6 +38,7 @@ pub(crate) fn link<'a>(
     questions::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     binary_feed::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    ephemeral_frames::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     sockets::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     transaction::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     sql::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

@@ -99,7 +99,7 @@ pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHa
 pub use host::{AdmitError, AdmittedComponent, Host, HostError, LoadError};
 pub use limits::{Limits, LimitsError};
 pub use logs::{ErrorTail, GuestLine, LogLevel, LogSink, SharedLog};
-pub use memory::{is_guest_memory_low, set_memory_limit};
+pub use memory::{has_spare_guest_memory, is_guest_memory_low, set_memory_limit};
 pub use options::{CompileLimits, Compiler, HostOptions};
 pub use outgoing::{
     BODY_BUFFER_BYTES_MAX, OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts,
@@ -118,6 +118,6 @@ pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};
 pub use world::{
-    World, imports_calendar, imports_erasure, imports_expiry, imports_feed, imports_messages,
-    imports_queries, imports_timers, level_10_import, missing_imports, outgoing_http,
+    World, imports_calendar, imports_ephemeral_frames, imports_erasure, imports_expiry, imports_feed,
+    imports_messages, imports_queries, imports_timers, level_10_import, missing_imports, outgoing_http,
 };

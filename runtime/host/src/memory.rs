@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::slots::are_slots_low;
+use crate::slots::{are_slots_low, has_spare_slots};
 
 static PROCESS_POOL: MemoryPool =
     MemoryPool { used_bytes: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) };
@@ -23,6 +23,13 @@ pub fn set_memory_limit(bytes: u64) {
 /// mappings. Warm instances should then be evicted.
 pub fn is_guest_memory_low() -> bool {
     PROCESS_POOL.is_low() || are_slots_low()
+}
+
+/// Returns whether guests use less than half of the memory limit and of the memory mappings, so that optional
+/// instances leave enough for the others.
+pub fn has_spare_guest_memory() -> bool {
+    let MemoryPool { used_bytes, bytes_max } = &PROCESS_POOL;
+    used_bytes.load(Ordering::Relaxed) < bytes_max.load(Ordering::Relaxed) / 2 && has_spare_slots()
 }
 
 /// One instance's part of the pool. It is released on drop.

@@ -93,7 +93,8 @@ impl HostOptions {
             directory: directory.into(),
             compiler,
             compile: CompileLimits::default(),
-            stack_bytes: 512 << 10,
+            // QuickJS needs most of a kilobyte per frame. Only the pages that a guest touches take memory.
+            stack_bytes: 3 << 20,
             tick: Duration::from_millis(2),
             // At most about 10 ms, on the thread that routes the call.
             shard_function_fuel: 5_000_000,

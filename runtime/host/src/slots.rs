@@ -37,6 +37,11 @@ pub(crate) fn are_slots_low() -> bool {
     SLOTS.0.load(Ordering::Relaxed) > instances_max() - instances_max() / 8
 }
 
+/// Returns whether more than half of the slots are free.
+pub(crate) fn has_spare_slots() -> bool {
+    SLOTS.0.load(Ordering::Relaxed) < instances_max() / 2
+}
+
 /// The slot of one instance. It is released on drop.
 #[derive(Debug)]
 pub(crate) struct InstanceSlot(&'static SlotCounter);

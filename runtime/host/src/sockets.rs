@@ -2,9 +2,9 @@
 
 use shardloom_objects::call::ImportResult;
 use shardloom_objects::transaction::Transaction;
-use shardloom_protocol::live::{CloseFrame, FeedEvent};
+use shardloom_protocol::live::{CloseFrame, FeedEvent, ObjectName};
 
-use crate::bindings::class::shardloom::shard::sockets as wit;
+use crate::bindings::class::shardloom::shard::{ephemeral_frames, sockets as wit};
 use crate::feed::{FeedResult, to_feed_result};
 use crate::guest::Guest;
 
@@ -39,7 +39,31 @@ impl wit::Host for Guest {
     }
 }
 
+impl ephemeral_frames::Host for Guest {
+    fn send(&mut self, id: String, frame: wit::Frame) -> FeedResult {
+        self.send_ephemeral_frame(Some(&id), &[], frame.into())
+    }
+
+    fn broadcast(&mut self, frame: wit::Frame, except: Vec<String>) -> FeedResult {
+        self.send_ephemeral_frame(None, &except, frame.into())
+    }
+}
+
 impl Guest {
+    fn send_ephemeral_frame(&self, id: Option<&str>, except: &[String], frame: FeedEvent) -> FeedResult {
+        let mut sockets = None;
+        let result = self.change_sockets("hint", |call, key| {
+            Ok(call
+                .check_ephemeral_frame(key, id, except, &frame)
+                .map(|recipients| sockets = Some(recipients)))
+        })?;
+        if let (Some(_), Some(gateway)) = (&sockets, &self.gateway) {
+            let object = ObjectName { workload: self.info.workload.to_string(), key: self.key.clone() };
+            gateway.send_ephemeral(self.info.shard, self.info.epoch, object, frame, sockets);
+        }
+        Ok(result)
+    }
+
     fn change_sockets(
         &self,
         operation: &str,

@@ -69,7 +69,11 @@ impl Transaction {
     pub fn check_ephemeral_event(&self, key: &str, event: &FeedEvent) -> Result<(), Rejection> {
         check_feed_key(key)?;
         check_topic(&event.topic)?;
-        let (bytes, limit) = (event.data.len(), self.limits.event_bytes);
+        self.check_ephemeral_bytes(event.data.len())
+    }
+
+    pub(crate) fn check_ephemeral_bytes(&self, bytes: usize) -> Result<(), Rejection> {
+        let limit = self.limits.event_bytes;
         if bytes > limit as usize {
             let message = format!("the ephemeral event has {bytes} bytes; event_bytes allows {limit}");
             return Err(Rejection::TooLarge(message));

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use shardloom_protocol::live::{
     CloseFrame, EphemeralEvent, EventId, FeedBacklog, FeedEntry, FeedEvent, FeedNotification,
-    PublishedEntries, SocketId,
+    FrameRecipients, PublishedEntries, SocketId,
 };
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
@@ -37,7 +37,8 @@ pub struct FeedCache {
     links: BTreeMap<EventId, Option<Arc<PublishedEntries>>>,
     /// The cursors of the links, in eviction order.
     link_order: RecentItems<EventId>,
-    ephemeral_events: RecentItems<EphemeralEvent>,
+    /// Those with recipients are frames.
+    ephemeral_events: RecentItems<(EphemeralEvent, Option<FrameRecipients>)>,
     /// The latest known cursor.
     newest: Option<EventId>,
     /// Cursors to poll the owner for.
@@ -47,13 +48,15 @@ pub struct FeedCache {
 impl FeedCache {
     /// Handles a notification from the owner.
     pub fn handle_notification(&mut self, notification: FeedNotification) {
+        let bytes = notification.bytes();
         match notification {
             FeedNotification::Published(published) => {
                 self.newest = Some(published.last);
                 self.add_link(published);
             }
-            FeedNotification::Hint(ephemeral) => {
-                self.ephemeral_events.add(ephemeral.event.bytes(), ephemeral, drop)
+            FeedNotification::Hint(ephemeral) => self.ephemeral_events.add(bytes, (ephemeral, None), drop),
+            FeedNotification::EphemeralFrame(sockets, frame) => {
+                self.ephemeral_events.add(bytes, (frame, Some(sockets)), drop)
             }
             FeedNotification::Removed => self.newest = None,
         }
@@ -260,7 +263,7 @@ impl Subscriber {
         let mut bytes = 0;
         while bytes < READ_BYTES_MAX {
             if let Some(ephemeral) = self.next_ephemeral_event(cache) {
-                bytes += ephemeral.bytes();
+                bytes += ephemeral.bytes() + 1;
                 emit(None, ephemeral);
                 continue;
             }
@@ -306,13 +309,17 @@ impl Subscriber {
         let RecentItems { items, evicted, .. } = &cache.ephemeral_events;
         self.ephemeral_seen = self.ephemeral_seen.max(*evicted);
         // The events are in the order of their cursors, so the search stops at the first one that is ahead.
-        while let Some((ephemeral, _)) = items.get((self.ephemeral_seen - evicted) as usize) {
+        while let Some(((ephemeral, sockets), _)) = items.get((self.ephemeral_seen - evicted) as usize) {
             let (emitted_at, cursor) = (ephemeral.after, self.cursor);
             if (emitted_at.call, emitted_at.number) > (cursor.call, cursor.number) {
                 break;
             }
             self.ephemeral_seen += 1;
-            if emitted_at == cursor && self.receives(&ephemeral.event) {
+            let is_recipient = match sockets {
+                Some(sockets) => self.frames.is_some_and(|frames| frames.receives(sockets)),
+                None => self.receives(&ephemeral.event),
+            };
+            if emitted_at == cursor && is_recipient {
                 return Some(&ephemeral.event);
             }
         }

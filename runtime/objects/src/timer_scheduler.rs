@@ -64,6 +64,8 @@ pub enum SchedulerCommand {
 #[derive(Debug, Default)]
 struct WorkloadQueue {
     running: usize,
+    /// The runs that wait for another service. They do not count towards the limit.
+    parked: usize,
     /// Shards, and individual keys on them, in the order in which they are served.
     ready: VecDeque<(ShardId, Option<String>)>,
     /// Shards whose future due times are scanned when `ready` is empty.
@@ -106,6 +108,20 @@ impl TimerScheduler {
     pub fn open(&mut self, target: &WorkloadShard, now: u64) {
         self.notify_write(target, 0);
         self.schedule_early_scan(target, due_from(now));
+    }
+
+    /// Frees the slot of a run until [`Self::unpark`], unless the workload has `parked_max` such runs. Returns
+    /// whether it did. The next step fills the slot.
+    pub fn park(&mut self, target: &WorkloadShard, parked_max: usize) -> bool {
+        let queue = self.queue(target);
+        let has_capacity = queue.parked < parked_max;
+        queue.parked += usize::from(has_capacity);
+        has_capacity
+    }
+
+    /// Records that a parked run has stopped waiting.
+    pub fn unpark(&mut self, target: &WorkloadShard) {
+        self.queue(target).parked -= 1;
     }
 
     /// Returns when the next [`SchedulerEvent::Tick`] is needed.
@@ -196,8 +212,9 @@ impl TimerScheduler {
             rows.add(row.clone());
             return true;
         }
+        let runs_max = self.runs_max + self.queue(target).parked;
         let has_capacity =
-            self.queue(target).running < self.runs_max && tracked_keys < self.runs_max + WAITING_KEYS_MAX;
+            self.queue(target).running < runs_max && tracked_keys < runs_max + WAITING_KEYS_MAX;
         if has_capacity {
             self.update_cursors(target, |cursors| {
                 cursors.keys.insert(key_of(row).to_owned(), KeyRows::default())
@@ -269,11 +286,11 @@ impl TimerScheduler {
     /// Picks the next scan, round-robin among the workloads that have a free run slot.
     fn next_scan(&mut self) -> Option<(WorkloadShard, TimerScan)> {
         let has_work = |queue: &WorkloadQueue| !queue.ready.is_empty() || !queue.early.is_empty();
-        self.queues.retain(|_, queue| queue.running > 0 || has_work(queue));
+        self.queues.retain(|_, queue| queue.running > 0 || queue.parked > 0 || has_work(queue));
         let after_last = self.queues.range::<str, _>((Excluded(&*self.last_workload), Unbounded));
         let (workload, _) = after_last
             .chain(&self.queues)
-            .find(|(_, queue)| queue.running < self.runs_max && has_work(queue))?;
+            .find(|(_, queue)| queue.running < self.runs_max + queue.parked && has_work(queue))?;
         self.last_workload = Arc::clone(workload);
         let (workload, queue) = (Arc::clone(&self.last_workload), self.queues.get_mut(&self.last_workload)?);
         let Some((shard, key)) = queue.ready.pop_front() else {

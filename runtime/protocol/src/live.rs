@@ -209,6 +209,8 @@ pub enum FeedNotification {
     Hint(EphemeralEvent),
     /// The feed was removed, or notifications were dropped. The subscribers' node must poll the owner.
     Removed,
+    /// A call emitted an ephemeral frame. Needs format level 11.
+    EphemeralFrame(FrameRecipients, EphemeralEvent),
 }
 
 /// The initiator of a query.
@@ -341,6 +343,10 @@ impl FeedNotification {
             FeedNotification::Published(published) => published.bytes(),
             FeedNotification::Hint(ephemeral) => ephemeral.event.bytes(),
             FeedNotification::Removed => 0,
+            FeedNotification::EphemeralFrame(FrameRecipients::One(_), frame) => frame.event.bytes(),
+            FeedNotification::EphemeralFrame(FrameRecipients::AllExcept(sockets), frame) => {
+                sockets.len() * FeedEntry::SOCKET_BYTES + frame.event.bytes()
+            }
         }
     }
 }

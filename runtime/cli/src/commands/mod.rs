@@ -21,6 +21,7 @@ use crate::global::Global;
 pub enum Command {
     New(develop::new::New),
     Build(develop::build::Build),
+    Sdk(develop::sdk::Sdk),
     #[command(alias = "world")]
     TestHost(develop::test_host::TestHostCommand),
     Deploy(Box<deployment::deploy::Deploy>),
@@ -79,6 +80,7 @@ impl Command {
         match self {
             Command::New(new) => new.run(global),
             Command::Build(build) => build.run(global),
+            Command::Sdk(sdk) => sdk.run(global),
             Command::TestHost(host) => host.run(),
             Command::Deploy(deploy) => deploy.run(global),
             Command::Promote(promote) => promote.run(global),

@@ -41,13 +41,26 @@ pub struct ClusterStatus {
 pub struct StatusCell {
     current: Mutex<ClusterStatus>,
     compiling: Mutex<BTreeMap<NodeId, Time>>,
+    /// The members that have lost their shards, with the last time at which each was absent.
+    returning: Mutex<BTreeMap<NodeId, Time>>,
     total_progress: Mutex<Option<TotalProgress>>,
 }
 
 /// How long a node counts as compiling after its last report. It reports every second.
 const COMPILING_TTL: Duration = Duration::from_secs(3);
+/// How long a returning node gets no shards. Its first report can arrive after its first lease renewal, and
+/// would send the shards back.
+const RETURN_DELAY: Duration = Duration::from_secs(1);
 
 impl StatusCell {
+    /// Records the members that are absent now, and returns those that should get no shards yet.
+    pub fn returning(&self, absent: impl Iterator<Item = NodeId>, now: Time) -> Vec<NodeId> {
+        let mut returning = self.returning.lock();
+        returning.extend(absent.map(|node| (node, now)));
+        returning.retain(|_, absent_at| now.since(*absent_at) < RETURN_DELAY);
+        returning.keys().copied().collect()
+    }
+
     /// Records that a member cannot run the deployed workloads yet. It should own no shards while other
     /// members can.
     pub fn record_compiling(&self, node: NodeId, now: Time) {

@@ -3,6 +3,7 @@
 
 pub mod log_ends;
 pub mod log_entries;
+pub mod long_calls;
 pub(crate) mod pause_detector;
 pub(crate) mod seals;
 pub mod serving;

@@ -8,6 +8,7 @@
 #[cfg(feature = "failpoints")]
 mod failpoints;
 
+use super::long_calls::LongCalls;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -55,6 +56,7 @@ pub struct ServingTable {
     /// Whether the lease was live at the last notification.
     notified_live: AtomicBool,
     idle: Notify,
+    long_calls: LongCalls,
     changed: watch::Sender<u64>,
     #[cfg(feature = "failpoints")]
     failpoints: failpoints::ServingFailpoints,
@@ -115,6 +117,11 @@ impl ServingTable {
     /// every tick.
     pub(crate) fn pause_detector(&self) -> &PauseDetector {
         &self.pause_detector
+    }
+
+    /// Returns the calls that planned changes wait for.
+    pub fn long_calls(&self) -> &LongCalls {
+        &self.long_calls
     }
 
     /// Returns the time at which the lease expires.

@@ -12,6 +12,7 @@ mod commands;
 mod disk_space;
 mod inputs;
 mod machine_pause;
+mod move_wait;
 mod states;
 mod status_updates;
 
@@ -28,6 +29,7 @@ use shardloom_sharding::protocol::leader::{
 use shardloom_sharding::protocol::messages::{DiskState, PeerMessage};
 use shardloom_sharding::protocol::node::{ChangedShards, NodeCommand, NodeCore, NodeEvent, Stall};
 use shardloom_sharding::protocol::record::WriteSeq;
+use shardloom_sharding::protocol::timing::Timing;
 use shardloom_store::{DiskSpace, Wal, WalProgress, WriteGroup, WriteSeq as StoreSeq};
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
@@ -91,8 +93,7 @@ pub struct ShellParts {
     /// Messages from peers.
     pub incoming: mpsc::Receiver<ShellMessage>,
     pub me: NodeId,
-    /// The interval between ticks of the cores.
-    pub tick: std::time::Duration,
+    pub timing: Timing,
 }
 
 /// The protocol shell.
@@ -110,6 +111,8 @@ pub struct Shell {
     loopback: VecDeque<PeerMessage>,
     /// The disk space status last reported to the node's core.
     space: DiskState,
+    /// Whether the node is shutting down.
+    is_leaving: bool,
     /// The last logged stall.
     stall: Option<Stall>,
     /// Shards to serve once their state is open, with the end positions of their logs.
@@ -132,6 +135,7 @@ impl Shell {
             writes: JoinSet::new(),
             loopback: VecDeque::new(),
             space: DiskState::default(),
+            is_leaving: false,
             stall: None,
             to_open: Vec::new(),
             damaged_copies: Vec::new(),
@@ -147,7 +151,7 @@ impl Shell {
     ///
     /// Cancellation is equivalent to a crash.
     pub async fn run(mut self) -> Result<(), ClusterError> {
-        let mut tick: Interval = tokio::time::interval(self.parts.tick);
+        let mut tick: Interval = tokio::time::interval(self.parts.timing.tick);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut progress: WalProgress = self.parts.wal.progress();
         let mut metrics = self.parts.raft.server_metrics();
@@ -267,7 +271,10 @@ impl Shell {
                     self.parts.serving.notify_changed();
                 }
             }
-            ShellMessage::Leave => self.node_step(NodeEvent::Leave),
+            ShellMessage::Leave => {
+                self.is_leaving = true;
+                self.node_step(NodeEvent::Leave);
+            }
             // The requester may have stopped waiting.
             ShellMessage::Plan(request, reply) => {
                 let _ = reply.send(self.preview(&request));
@@ -295,10 +302,11 @@ impl Shell {
         self.report_damage();
         self.node_step(NodeEvent::Tick);
         self.log_stall(now);
+        self.send_delayed_reports(now);
         if let Some(event) = self.parts.driver.tick(&self.parts.raft, now) {
             self.leader_step(event);
         }
-        let compiling_nodes = self.parts.status.compiling(now);
+        let compiling_nodes = self.possibly_compiling(now);
         for event in self.parts.driver.set_compiling(compiling_nodes, &self.parts.applied) {
             self.leader_step(event);
         }

@@ -104,10 +104,7 @@ async fn guest_can_handle_denied_allocation() {
 
 #[tokio::test]
 async fn infinite_recursion_hits_stack_limit() {
-    assert_eq!(
-        call_fatal(relaxed_limits(), "recurse", "").await,
-        CallError::Limit(LimitHit::Stack(512 << 10))
-    );
+    assert_eq!(call_fatal(relaxed_limits(), "recurse", "").await, CallError::Limit(LimitHit::Stack(3 << 20)));
 }
 
 #[tokio::test]

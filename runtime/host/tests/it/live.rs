@@ -11,7 +11,7 @@ use shardloom_host::{
 };
 use shardloom_objects::feed;
 use shardloom_objects::memory::MemoryState;
-use shardloom_protocol::live::{FeedEvent, ObjectName};
+use shardloom_protocol::live::{FeedEvent, FrameRecipients, ObjectName};
 use shardloom_sharding::ids::{Epoch, ShardId};
 
 use crate::fixture::{Fixture, relaxed_limits};
@@ -32,7 +32,14 @@ impl ObjectGateway for EchoGateway {
         .boxed()
     }
 
-    fn send_ephemeral(&self, _: ShardId, _: Epoch, ObjectName { key, .. }: ObjectName, event: FeedEvent) {
+    fn send_ephemeral(
+        &self,
+        _: ShardId,
+        _: Epoch,
+        ObjectName { key, .. }: ObjectName,
+        event: FeedEvent,
+        _: Option<FrameRecipients>,
+    ) {
         self.0.lock().unwrap().push(format!(
             "{key} {} {}",
             event.topic,

@@ -7,7 +7,7 @@ use futures::future::BoxFuture;
 use shardloom_host::{GuestQuery, GuestQueryError, ObjectGateway};
 use shardloom_objects::feed;
 use shardloom_protocol::grant::Grant;
-use shardloom_protocol::live::{EphemeralEvent, FeedEvent, FeedNotification, ObjectName};
+use shardloom_protocol::live::{EphemeralEvent, FeedEvent, FeedNotification, FrameRecipients, ObjectName};
 use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::oneshot;
@@ -43,7 +43,14 @@ impl ObjectGateway for GuestEgress {
         .boxed()
     }
 
-    fn send_ephemeral(&self, shard: ShardId, epoch: Epoch, object: ObjectName, event: FeedEvent) {
+    fn send_ephemeral(
+        &self,
+        shard: ShardId,
+        epoch: Epoch,
+        object: ObjectName,
+        event: FeedEvent,
+        sockets: Option<FrameRecipients>,
+    ) {
         if self.subscriptions.subscribed_nodes(&object).is_empty() {
             return;
         }
@@ -53,10 +60,11 @@ impl ObjectGateway for GuestEgress {
         let gate_position = feed::ephemeral_event_gate(AllRules, state.last_write_position());
         let commit =
             CommitBarrier { shard_epoch: (shard, epoch), upto: gate_position, committed: state.committed() };
-        self.subscriptions.notify(
-            object,
-            FeedNotification::Hint(EphemeralEvent { after: feed_head, event }),
-            commit,
-        );
+        let event = EphemeralEvent { after: feed_head, event };
+        let notification = match sockets {
+            Some(sockets) => FeedNotification::EphemeralFrame(sockets, event),
+            None => FeedNotification::Hint(event),
+        };
+        self.subscriptions.notify(object, notification, commit);
     }
 }

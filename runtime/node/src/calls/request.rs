@@ -70,7 +70,9 @@ impl CallRequest {
     pub fn is_interrupt(&self, spec: &WorkloadSpec) -> bool {
         let is_checked = || self.request.headers.iter().any(|(name, _)| name == CHECKED_INTERRUPT_HEADER);
         match self.kind {
-            CallKind::Call => spec.interrupting.contains(&self.request.method) && is_checked(),
+            CallKind::Call | CallKind::Socket(_) => {
+                spec.interrupting.contains(&self.request.method) && is_checked()
+            }
             CallKind::Admin => spec.interrupting.contains(&self.request.method),
             _ => self.kind.is_edit() && spec.state_scope == StateScope::Object,
         }

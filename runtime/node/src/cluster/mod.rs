@@ -28,6 +28,7 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use shardloom_cluster::ClusterHandle;
 use shardloom_cluster::certificates::CertificateReport;
+use shardloom_cluster::shards::long_calls::LongCalls;
 use shardloom_cluster::shards::serving::{CallPermit, NotServing};
 use shardloom_protocol::peer::{HealingReport, LogEnds};
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
@@ -109,6 +110,11 @@ impl ClusterClient {
     /// dropped.
     pub fn enter(&self, shard: ShardId) -> Result<CallPermit, NotServing> {
         self.handle.serving().enter(shard)
+    }
+
+    /// Returns the calls that planned changes wait for.
+    pub fn long_calls(&self) -> &LongCalls {
+        self.handle.serving().long_calls()
     }
 
     /// Returns the epoch in which this node serves a shard, for readers that run no call.

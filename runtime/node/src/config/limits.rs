@@ -56,7 +56,7 @@ pub struct Limits {
     /// would be slow for a legitimate reason. Each occupies an instance until its call finishes.
     pub busy_objects_max: u64,
     /// Maximum number of open outgoing requests of all guests. Each uses a file descriptor. One workload can
-    /// use half, which by default is two for each of its busy objects.
+    /// use half, which lets thousands of workflow steps wait at once.
     pub outgoing_requests_max: u64,
     /// Maximum total linear memory of all guests. Defaults to half the memory of the machine or the process's
     /// cgroup. Least recently used instances are evicted before the limit is reached. At the limit, guests
@@ -107,7 +107,7 @@ impl Default for Limits {
             calls_in_flight_bytes_max: 512 * MIB,
             instances_max: 5_000,
             busy_objects_max: 256,
-            outgoing_requests_max: 1024,
+            outgoing_requests_max: 8192,
             guests_memory_bytes_max: machine::memory_bytes() / 2,
             call_threads: cpus,
             cluster_threads: cpus.div_ceil(CPUS_PER_CLUSTER_THREAD),
@@ -207,6 +207,9 @@ pub struct Timings {
     pub ack_wait_ms: u64,
     /// Time that a planned change allows for in-flight calls to finish. Best effort.
     pub hold_ms: u64,
+    /// Time that a planned change first waits for long calls. Covers most requests to other services, and
+    /// keeps a drain short.
+    pub move_wait_ms: u64,
     /// The Raft group's heartbeat interval. The leader grants leases for three intervals after the last
     /// heartbeat that a quorum acknowledged, so this also adds to failover time when the leader dies.
     pub heartbeat_ms: u64,
@@ -248,6 +251,7 @@ impl Default for Timings {
             lease_ms: 1_000,
             ack_wait_ms: 500,
             hold_ms: 100,
+            move_wait_ms: 30_000,
             heartbeat_ms: 100,
             election_min_ms: 300,
             election_max_ms: 500,
@@ -269,6 +273,9 @@ impl Timings {
     pub fn protocol(&self) -> Timing {
         let ms = Duration::from_millis;
         let timing = Timing::DEFAULT.with_lease(ms(self.lease_ms)).with_heartbeats(ms(self.heartbeat_ms));
+        let (move_wait, leave_wait) =
+            (ms(self.move_wait_ms), ms(self.move_wait_ms.min(self.shutdown_ms / 4)));
+        let timing = Timing { move_wait, leave_wait, ..timing };
         timing.with_ack_wait(ms(self.ack_wait_ms)).with_hold(ms(self.hold_ms))
     }
 
@@ -287,6 +294,7 @@ impl Timings {
         check_range("timings.lease_ms", self.lease_ms, 200, 60_000)?;
         check_range("timings.ack_wait_ms", self.ack_wait_ms, 10, 60_000)?;
         check_range("timings.hold_ms", self.hold_ms, 0, 10_000)?;
+        check_range("timings.move_wait_ms", self.move_wait_ms, 0, 3_600_000)?;
         check_range("timings.heartbeat_ms", self.heartbeat_ms, 10, 10_000)?;
         check_range("timings.peer_idle_ms", self.peer_idle_ms, 1_000, 600_000)?;
         check_range("timings.gossip_ms", self.gossip_ms, 20, 60_000)?;

@@ -113,6 +113,7 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .json(&api::workflows::LIST, workflows::list)
         .json(&api::workflows::SHOW, workflows::show)
         .json(&api::workflows::CHANGE, workflows::change)
+        .json(&api::workflows::CHANGE_MANY, workflows::change_many)
         .json(&api::secrets::LIST, secrets::list)
         .json(&api::secrets::CHANGE, secrets::change)
         .json(&api::timers::LIST, timers::list)

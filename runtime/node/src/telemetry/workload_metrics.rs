@@ -24,12 +24,14 @@ const CALL_BUCKETS_S: [f64; 14] =
 pub const STATUS_5XX: &str = "status-5xx";
 /// The call causes that are persisted and can therefore be dead-lettered.
 const DEAD_LETTER_CAUSES: [CallCause; 2] = [CallCause::Message, CallCause::Timer];
+/// The outcomes that a workflow reports. `rejected` is a failure that is not an error of the version.
+const WORKFLOW_OUTCOMES: [&str; 3] = ["failed", "rejected", "stalled"];
 const CAUSES: [CallCause; 3] = [CallCause::Client, CallCause::Message, CallCause::Timer];
 
 #[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct CallLabels {
     workload: String,
-    /// `ok`, [`STATUS_5XX`], or the code of the error.
+    /// `ok`, [`STATUS_5XX`], the code of the error, or one of [`WORKFLOW_OUTCOMES`].
     outcome: &'static str,
 }
 
@@ -55,6 +57,7 @@ pub struct WorkloadMetrics {
     state_used: Family<WorkloadLabels, Gauge<f64, AtomicU64>>,
     subscribers: Family<WorkloadLabels, Gauge>,
     subscribers_rejected: Family<WorkloadLabels, Counter>,
+    workflow_outcomes: Family<CallLabels, Counter>,
 }
 
 fn cause_labels(workload: &str, cause: CallCause) -> CauseLabels {
@@ -72,6 +75,7 @@ impl WorkloadMetrics {
             state_used: Family::default(),
             subscribers: Family::default(),
             subscribers_rejected: Family::default(),
+            workflow_outcomes: Family::default(),
         };
         registry.register_with_unit("call", "Call latency", Unit::Seconds, metrics.calls.clone());
         let failures = "Failed calls, message attempts and timer attempts";
@@ -87,6 +91,8 @@ impl WorkloadMetrics {
         );
         let rejected = "Feeds and WebSockets rejected because of a limit on subscribers";
         registry.register("subscribers_rejected", rejected, metrics.subscribers_rejected.clone());
+        let outcomes = "Workflow runs that have failed or stalled";
+        registry.register("workflow_outcomes", outcomes, metrics.workflow_outcomes.clone());
         metrics
     }
 
@@ -109,10 +115,16 @@ impl WorkloadMetrics {
             self.state_used.remove(&labels);
             self.subscribers.remove(&labels);
             self.subscribers_rejected.remove(&labels);
+            for outcome in WORKFLOW_OUTCOMES {
+                self.workflow_outcomes.remove(&CallLabels { workload: removed.clone(), outcome });
+            }
         }
         for new in deployed_names.difference(&previous_names) {
             CAUSES.into_iter().for_each(|cause| drop(self.failures.get_or_create(&cause_labels(new, cause))));
             drop(self.subscribers_rejected.get_or_create(&WorkloadLabels { workload: new.clone() }));
+            for outcome in WORKFLOW_OUTCOMES {
+                drop(self.workflow_outcomes.get_or_create(&CallLabels { workload: new.clone(), outcome }));
+            }
         }
     }
 
@@ -125,6 +137,16 @@ impl WorkloadMetrics {
     pub fn count_failure(&self, workload: &str, cause: CallCause) {
         if let Some(failures) = self.failures.get(&cause_labels(workload, cause)) {
             failures.inc();
+        }
+    }
+
+    /// Counts an outcome that a guest has reported. An unknown one is ignored.
+    pub fn count_workflow_outcome(&self, workload: &str, outcome: &str) {
+        if let Some(outcome) = WORKFLOW_OUTCOMES.into_iter().find(|known| *known == outcome)
+            && let Some(runs) =
+                self.workflow_outcomes.get(&CallLabels { workload: workload.to_owned(), outcome })
+        {
+            runs.inc();
         }
     }
 

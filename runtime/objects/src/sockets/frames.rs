@@ -29,6 +29,15 @@ impl FrameFilter {
         self.is_open
     }
 
+    /// Returns whether the socket is open and among the recipients.
+    pub fn receives(&self, recipients: &FrameRecipients) -> bool {
+        self.is_open
+            && match recipients {
+                FrameRecipients::One(socket) => *socket == self.socket,
+                FrameRecipients::AllExcept(sockets) => !sockets.contains(&self.socket),
+            }
+    }
+
     /// Handles the next entry of the feed.
     pub fn apply<'a>(&mut self, entry: &'a FeedEntry) -> Option<SocketOutput<'a>> {
         match entry {
@@ -36,11 +45,9 @@ impl FrameFilter {
                 self.is_open = true;
                 Some(SocketOutput::Connected)
             }
-            FeedEntry::Frame(recipients, frame) if self.is_open => match recipients {
-                FrameRecipients::One(socket) => *socket == self.socket,
-                FrameRecipients::AllExcept(sockets) => !sockets.contains(&self.socket),
+            FeedEntry::Frame(recipients, frame) if self.receives(recipients) => {
+                Some(SocketOutput::Frame(frame))
             }
-            .then_some(SocketOutput::Frame(frame)),
             FeedEntry::Close(socket, frame) if self.is_open && *socket == self.socket => {
                 self.is_open = false;
                 Some(SocketOutput::Close(frame))

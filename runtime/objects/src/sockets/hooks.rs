@@ -99,6 +99,24 @@ impl Transaction {
         self.publish(key, FeedEntry::Frame(FrameRecipients::AllExcept(except), frame))
     }
 
+    /// Validates an ephemeral frame, and returns its recipients: the socket `id`, or else all but `except`.
+    pub fn check_ephemeral_frame(
+        &self,
+        key: &str,
+        id: Option<&str>,
+        except: &[String],
+        frame: &FeedEvent,
+    ) -> Result<FrameRecipients, Rejection> {
+        check_feed_key(key)?;
+        self.check_ephemeral_bytes(frame.data.len() + except.len() * size_of::<SocketId>())?;
+        match id {
+            Some(id) => parse_id(id).map(FrameRecipients::One),
+            None => {
+                except.iter().map(|id| parse_id(id)).collect::<Result<_, _>>().map(FrameRecipients::AllExcept)
+            }
+        }
+    }
+
     /// Closes a socket, if it is open.
     pub fn close_socket(&mut self, key: &str, id: &str, frame: CloseFrame) -> ImportResult<()> {
         let id = match check_close_frame(&frame).and_then(|()| parse_id(id)) {

@@ -11,7 +11,7 @@
 //! | `CannotServe` | owner | leader | a new proposal | while the fault lasts |
 //! | `Leaving` | node | leader | moves | every `renew_every` |
 //! | `Space` | node | leader | moves | every `renew_every`, once the disk has been full |
-//! | `Learn` | leader | owner | `CaughtUp` or `CatchingUp` | until caught up or aborted |
+//! | `Learn` | leader | owner | `CaughtUp`, `CatchingUp`, `WaitingForCalls` | until caught up or aborted |
 //! | `Hold` | leader | owner | `Held` | never (best effort) |
 
 use std::sync::Arc;
@@ -187,6 +187,11 @@ pub enum ToLeader {
     CatchingUp {
         /// The shards, their committed epochs, and their learners' progress.
         shards: Vec<(ShardEpoch, LearnProgress)>,
+    },
+    /// Replaces `CaughtUp` while the owner waits for long calls. Used from format level 11.
+    WaitingForCalls {
+        /// The shards and their committed epochs.
+        shards: Vec<ShardEpoch>,
     },
 }
 

@@ -2,6 +2,7 @@
 //!
 //! The shell feeds events to one [`NodeCore`] from a single task, and executes the commands in order.
 
+mod call_waits;
 mod core;
 mod faults;
 mod holds;
@@ -21,6 +22,7 @@ use super::messages::{DiskState, PeerMessage, ShardEpoch};
 use super::record::{Record, SnapshotId, WriteSeq};
 use super::timing::Time;
 
+pub use self::call_waits::CallWaits;
 pub use self::core::NodeCore;
 pub use self::send_window::{LARGE_APPEND_BYTES, SEND_WINDOW_BYTES, SentRange};
 pub use self::stall::Stall;

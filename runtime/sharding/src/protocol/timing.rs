@@ -89,6 +89,10 @@ pub struct Timing {
     pub hold: Duration,
     /// How long an owner holds calls if no proposal follows.
     pub hold_max: Duration,
+    /// How long an owner delays a planned change for long calls.
+    pub move_wait: Duration,
+    /// The same, for an owner that is shutting down.
+    pub leave_wait: Duration,
     /// How often the shell must call `step` with a tick.
     pub tick: Duration,
     /// How long to wait for a reply before resending a message.
@@ -119,6 +123,8 @@ impl Timing {
         ack_wait: Duration::from_millis(500),
         hold: Duration::from_millis(100),
         hold_max: Duration::from_millis(1000),
+        move_wait: Duration::from_secs(30),
+        leave_wait: Duration::from_millis(2500),
         tick: Duration::from_millis(50),
         resend: Duration::from_millis(200),
         stuck: Duration::from_millis(1000),

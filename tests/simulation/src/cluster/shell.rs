@@ -3,7 +3,7 @@
 use shardloom_sharding::ids::{Boot, NodeId, Position, ShardId};
 use shardloom_sharding::plan::{Member, MemberStatus};
 use shardloom_sharding::protocol::leader::{LeaderCommand, LeaderEvent};
-use shardloom_sharding::protocol::messages::{PeerMessage, ShardEpoch};
+use shardloom_sharding::protocol::messages::{PeerMessage, ShardEpoch, ToLeader};
 use shardloom_sharding::protocol::node::{
     AppendRange, NodeCommand, NodeEvent, RetentionCutoff, SEND_WINDOW_BYTES, SentRange,
 };
@@ -64,6 +64,16 @@ impl ClusterSimulation {
     pub(super) fn execute_node_command(&mut self, id: NodeId, command: NodeCommand) -> Result<(), Violation> {
         match command {
             NodeCommand::Write { seq, records } => self.write(id, seq, records)?,
+            // Long calls run during one second in five.
+            NodeCommand::Send { to, message: PeerMessage::ToLeader(ToLeader::CaughtUp { shards }) }
+                if self.now / (1000 * MS) % 5 == 4 =>
+            {
+                self.send(
+                    id,
+                    to,
+                    WireMessage::Peer(PeerMessage::ToLeader(ToLeader::WaitingForCalls { shards })),
+                );
+            }
             NodeCommand::Send { to, message } => self.send(id, to, WireMessage::Peer(message)),
             NodeCommand::SendAppends { to, ranges } => self.send_appends(id, to, ranges)?,
             NodeCommand::SendFetched { to, ranges } => {

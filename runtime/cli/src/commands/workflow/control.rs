@@ -9,6 +9,7 @@ use shardloom_api::workflows::{CHANGE, WorkflowChange};
 use shardloom_protocol::call::GuestFailure;
 
 use super::RunArgs;
+use super::bulk::{RunChange, RunSelection};
 use crate::client_error::ClientError;
 use crate::commands::calls::call::CallOptions;
 use crate::commands::calls::invocation::{Invocation, to_json};
@@ -53,19 +54,41 @@ pub(super) struct Signal {
     options: CallOptions,
 }
 
-/// Cancel a run.
+/// Resume stalled or failed runs.
 ///
-/// A running step is interrupted, and its writes are discarded. Completed steps are not undone. A run that
-/// has already finished is not changed.
+/// Fix the cause first. Completed steps do not run again. The step that stopped the run gets its retries back,
+/// and keeps its idempotency key. A failed run cannot be resumed once a later step or a compensation has
+/// started.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom workflow resume orders order-7
+  shardloom workflow resume orders --stalled
+  shardloom workflow resume orders --status failed --version 8 --dry-run")]
+pub(super) struct Resume {
+    #[command(flatten)]
+    runs: RunSelection,
+    /// Continue although the code no longer reaches some stored steps. Check first that they undo nothing.
+    #[arg(long)]
+    skip_unreached: bool,
+}
+
+/// Cancel runs.
+///
+/// A running step is interrupted, and its writes are discarded. The run's compensations then undo its steps. A
+/// run that has already finished is not changed. With filters, the command needs a confirmation or `--yes`.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom workflow cancel orders order-7
-  shardloom workflow cancel orders order-7 'out of stock'")]
+  shardloom workflow cancel orders order-7 'out of stock'
+  shardloom workflow cancel orders --status waiting --version 8 --reason 'bad import'")]
 pub(super) struct Cancel {
     #[command(flatten)]
-    run: RunArgs,
+    runs: RunSelection,
     /// Reason to store with the run.
     reason: Option<String>,
+    /// Same as REASON, for use with filters.
+    #[arg(long = "reason", value_name = "TEXT", conflicts_with = "reason")]
+    reason_flag: Option<String>,
     #[command(flatten)]
     options: CallOptions,
 }
@@ -77,7 +100,12 @@ impl Start {
         let (id, status) = (&reply["id"], reply["status"].as_str().unwrap_or("unknown"));
         global.output().print(&json!({ "key": self.run.key, "id": id, "status": status }), || {
             let (key, run) = (escape_line(&self.run.key), self.run.quoted());
-            if matches!(status, "completed" | "failed" | "cancelled") {
+            if status == "failed" {
+                return format!(
+                    "run {key} has already failed; continue it with `shardloom workflow resume {run}`"
+                );
+            }
+            if matches!(status, "completed" | "cancelled") {
                 let erase = format!("to run it again, first free the key with `shardloom erase {run}`");
                 return format!("run {key} has already finished ({status}), so nothing was started; {erase}");
             }
@@ -98,22 +126,56 @@ impl Signal {
     }
 }
 
-impl Cancel {
+impl Resume {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let arguments: Vec<String> = self.reason.iter().map(|reason| json!(reason).to_string()).collect();
-        let cancelled = call(global, &self.options, &self.run, "cancel", &arguments)? != false;
-        global.output().print(&json!({ "key": self.run.key, "cancelled": cancelled }), || {
-            let outcome = if cancelled { "is cancelled" } else { "had already finished" };
-            format!("run {} {outcome}", escape_line(&self.run.key))
+        let change = RunChange::Resume { skip_unreached: self.skip_unreached };
+        let Some(run) = self.runs.single() else { return self.runs.change_all(global, &change) };
+        let resumed = change_as_admin(global, &run, "resume", change.arguments())?;
+        global.output().print(&json!({ "key": run.key, "resumed": resumed }), || {
+            let key = escape_line(&run.key);
+            if resumed {
+                format!(
+                    "resumed run {key}; follow it with `shardloom workflow show --watch {}`",
+                    run.quoted()
+                )
+            } else {
+                format!("run {key} has neither stalled nor failed, so nothing was changed")
+            }
         })
     }
+}
+
+impl Cancel {
+    pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let change = RunChange::Cancel { reason: self.reason.or(self.reason_flag) };
+        let Some(run) = self.runs.single() else {
+            ensure!(self.options.token_file.is_none(), "--token-file applies only to a single run");
+            return self.runs.change_all(global, &change);
+        };
+        let arguments: Vec<String> = change.arguments().iter().map(Value::to_string).collect();
+        let cancelled = call(global, &self.options, &run, "cancel", &arguments)? != false;
+        global.output().print(&json!({ "key": run.key, "cancelled": cancelled }), || {
+            let outcome = if cancelled { "is cancelled" } else { "had already finished" };
+            format!("run {} {outcome}", escape_line(&run.key))
+        })
+    }
+}
+
+fn change_as_admin(
+    global: &Global,
+    run: &RunArgs,
+    method: &str,
+    arguments: Vec<Value>,
+) -> anyhow::Result<bool> {
+    let change = WorkflowChange { key: run.key.clone(), method: method.to_owned(), arguments };
+    Ok(global.client()?.request(&CHANGE, &run.workload, &(), &change, LONG_TIMEOUT)?.value.changed)
 }
 
 /// Calls a method and returns its result. Fails if the reply does not have the type that a workflow returns.
 fn call(
     global: &Global,
     options: &CallOptions,
-    RunArgs { workload, key }: &RunArgs,
+    run @ RunArgs { workload, key }: &RunArgs,
     method: &str,
     arguments: &[String],
 ) -> anyhow::Result<Value> {
@@ -122,13 +184,7 @@ fn call(
         Err(error) if method != "start" && options.token_file.is_none() && is_denial(&error) => {
             let arguments =
                 arguments.iter().map(|text| serde_json::from_str(text)).collect::<Result<_, _>>()?;
-            let change = WorkflowChange { key: key.clone(), method: method.to_owned(), arguments };
-            return Ok(global
-                .client()?
-                .request(&CHANGE, workload, &(), &change, LONG_TIMEOUT)?
-                .value
-                .changed
-                .into());
+            return Ok(change_as_admin(global, run, method, arguments)?.into());
         }
         reply => reply?,
     };

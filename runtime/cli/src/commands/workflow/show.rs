@@ -8,17 +8,16 @@ use shardloom_api::calendar::{format_span, format_utc};
 use shardloom_api::text::escape_line;
 use shardloom_api::workflows::{SHOW, WorkflowDetails, WorkflowQuery, WorkflowStatus, WorkflowStep};
 
-use super::{ERROR_CHARS_MAX, RunArgs, format_time};
+use super::{ERROR_CHARS_MAX, RunArgs, format_status, format_time};
 use crate::client::{ApiResponse, Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::refresh::{PollResult, refresh_loop};
-use crate::shell::quote;
 use crate::table::{Align, Table, truncate};
 use crate::terminal::LineStyle;
 
 /// The input, the result and signals are truncated to this many characters, which is a few lines.
 const VALUE_CHARS_MAX: usize = 400;
-/// The label of a run whose timer is a dead letter or was deleted.
+/// The label of a run that cannot continue by itself.
 const STALLED: &str = "stalled";
 /// The label of a condition that delays the run.
 const DELAYED: &str = "delayed";
@@ -57,7 +56,7 @@ impl Show {
     /// Reads the values only at the end, so that watching does not flood the audit log.
     fn poll(&self, client: &Client) -> Result<PollResult, ClientError> {
         let ApiResponse { json, value } = self.read(client, false)?;
-        if !value.run.status.is_finished() {
+        if value.run.is_active() {
             return Ok(PollResult::Success(json, format_run(&self.run, &value)));
         }
         let ApiResponse { json, value } = self.read(client, true)?;
@@ -83,7 +82,8 @@ fn format_run(args: &RunArgs, details: &WorkflowDetails) -> String {
     let value = |value: &Option<Value>| value.as_ref().map(|it| truncate(&it.to_string(), VALUE_CHARS_MAX));
     let mut fields = vec![
         ("run", Some(format!("{} of {} (ID {})", run.key, args.workload, run.id))),
-        ("status", Some(run.status.to_string())),
+        ("status", Some(format_status(run))),
+        ("version", run.version.map(|version| version.to_string())),
         ("started", run.started_unix_ms.map(format_utc)),
         (if run.status.is_finished() { "finished" } else { "updated" }, run.updated_unix_ms.map(format_utc)),
         ("input", value(&details.input)),
@@ -106,25 +106,18 @@ fn format_run(args: &RunArgs, details: &WorkflowDetails) -> String {
 /// Returns labelled lines that explain why the run makes no progress.
 fn problems(args: &RunArgs, details: &WorkflowDetails) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
-    if let Some(timer) = &details.timer {
+    if let Some(stall) = &details.run.stall {
+        lines.push((STALLED, format!("{} ({})", stall.message, stall.code)));
+        lines.push(("", format!("fix the cause, then run `shardloom workflow resume {}`", args.quoted())));
+    } else if let Some(timer) = &details.timer
+        && let Some(due) = timer.due_unix_ms
+        && timer.tries > 0
+    {
         let error = timer.trouble.as_deref().unwrap_or("no error was recorded");
-        match timer.due_unix_ms {
-            None => {
-                let retry = format!("shardloom timers --run {} {}", quote(&timer.name), args.quoted());
-                lines.push((STALLED, format!("the turn was dead-lettered: {error}")));
-                lines.push(("", format!("fix the cause, then retry it with `{retry}`")));
-            }
-            Some(due) if timer.tries > 0 => {
-                let (tries, due) = (timer.tries, format_utc(due));
-                lines.push((
-                    DELAYED,
-                    format!("the turn failed {tries} time(s), next attempt at {due}: {error}"),
-                ));
-            }
-            Some(_) => {}
-        }
+        let (tries, due) = (timer.tries, format_utc(due));
+        lines.push((DELAYED, format!("the turn failed {tries} time(s), next attempt at {due}: {error}")));
     }
-    if details.is_timer_missing {
+    if details.is_timer_missing && details.run.stall.is_none() {
         lines.push((STALLED, "the run's timer was deleted".to_owned()));
         let start = format!("shardloom workflow start {}", args.quoted());
         lines.push(("", format!("to resume it, send a signal, or run `{start}` with the same input")));
@@ -154,7 +147,7 @@ fn step_table(steps: &[WorkflowStep]) -> Table {
                 count => format!("{} #{}", step.name, u64::from(count) + 1),
             },
             step.kind.clone(),
-            if step.timed_out { "timed out".to_owned() } else { step.status.to_string() },
+            format_step_status(step),
             if step.attempts == 0 { String::new() } else { step.attempts.to_string() },
             format_time(step.started_unix_ms),
             duration.map(|(end, start)| format_duration(end.saturating_sub(start))).unwrap_or_default(),
@@ -167,4 +160,15 @@ fn step_table(steps: &[WorkflowStep]) -> Table {
 
 fn format_duration(ms: u64) -> String {
     if ms < 10_000 { format!("{ms} ms") } else { format_span(ms / 1_000) }
+}
+
+fn format_step_status(step: &WorkflowStep) -> String {
+    let status = match (step.kind.as_str(), step.status) {
+        _ if step.stalled => STALLED,
+        _ if step.timed_out => "timed out",
+        ("compensation", WorkflowStatus::Waiting) => "registered",
+        ("compensation", WorkflowStatus::Cancelled) => "not run",
+        (_, status) => status.name(),
+    };
+    if step.skipped { format!("{status}, skipped") } else { status.to_owned() }
 }

@@ -2,7 +2,7 @@
 
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::{NodeId, ShardId};
-use shardloom_sharding::protocol::messages::{Append, Entry, Fetched, PeerMessage, ShardEpoch};
+use shardloom_sharding::protocol::messages::{Append, Entry, Fetched, PeerMessage, ShardEpoch, ToLeader};
 use shardloom_sharding::protocol::node::{
     AppendRange, FetchedRange, LARGE_APPEND_BYTES, NodeCommand, NodeEvent, SentRange,
 };
@@ -28,6 +28,9 @@ impl Shell {
     pub(super) async fn execute_node_command(&mut self, command: NodeCommand) -> Result<bool, ClusterError> {
         match command {
             NodeCommand::Write { seq, records } => self.write_records(seq, records).await?,
+            NodeCommand::Send { to, message: PeerMessage::ToLeader(ToLeader::CaughtUp { shards }) } => {
+                self.report_caught_up(to, shards);
+            }
             NodeCommand::Send { to, message } => self.send(to, message),
             NodeCommand::SendAppends { to, ranges } => self.send_appends(to, ranges)?,
             NodeCommand::SendFetched { to, ranges } => self.send_fetched(to, ranges)?,

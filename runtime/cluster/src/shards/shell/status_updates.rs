@@ -1,6 +1,6 @@
 //! Broadcasts the leader's view of unreachable members, full disks and shard moves. Also logs stalls.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use shardloom_control::{AbsenceReason, features};
 use shardloom_protocol::envelope::{self, MessageKind};
@@ -66,6 +66,23 @@ impl Shell {
             }
         };
         members.filter_map(absence).collect()
+    }
+
+    /// Returns the members that report that they are compiling, and the returning ones that may yet do so.
+    pub(super) fn possibly_compiling(&self, now: Time) -> BTreeSet<NodeId> {
+        let (leader, mut nodes) = (&self.parts.leader, self.parts.status.compiling(now));
+        let (applied, is_leading) = (self.parts.applied.read(), leader.move_counters().is_some());
+        if let Some(state) =
+            applied.control.as_ref().filter(|state| is_leading && !state.workloads.is_empty())
+        {
+            let map = state.shards.committed();
+            let absent = state.members.keys().copied().filter(|&node| {
+                let is_absent = !leader.is_live(now, node) || leader.is_leaving(node);
+                is_absent && map.owned(node) == 0 && map.replica_count(node) > 0
+            });
+            nodes.extend(self.parts.status.returning(absent, now));
+        }
+        nodes
     }
 
     /// Logs the start and the end of a stall. The other nodes only see that renewals have stopped.

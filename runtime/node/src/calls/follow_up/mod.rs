@@ -32,9 +32,11 @@ pub struct FollowUp {
 }
 
 impl FollowUp {
-    pub fn new(busy_objects_max: usize) -> FollowUp {
+    pub fn new(busy_objects_max: usize, outgoing_requests_max: usize) -> FollowUp {
+        // A workload can use half of the requests, and its busy objects need some of those.
+        let parked_max = (outgoing_requests_max / 2).saturating_sub(busy_objects_max);
         FollowUp {
-            timer_queue: Arc::new(TimerQueue::new(busy_objects_max)),
+            timer_queue: Arc::new(TimerQueue::new(busy_objects_max, parked_max)),
             deliveries: Arc::default(),
             subscriptions: Arc::default(),
             queries: Arc::default(),

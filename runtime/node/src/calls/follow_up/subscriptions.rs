@@ -85,8 +85,9 @@ impl Subscriptions {
     /// Queues a notification for the object's subscribed nodes. It is sent after `commit`, and after all
     /// earlier notifications of the shard. It is dropped if the queue is full.
     pub fn notify(&self, object: ObjectName, notification: FeedNotification, commit: CommitBarrier) {
-        let is_shed = matches!(notification, FeedNotification::Hint(_))
-            && self.capacity.available_permits() < WAITING_BYTES_MAX / 2;
+        let is_shed =
+            matches!(notification, FeedNotification::Hint(_) | FeedNotification::EphemeralFrame(..))
+                && self.capacity.available_permits() < WAITING_BYTES_MAX / 2;
         if is_shed || !self.lock_nodes().contains_key(&object) {
             return;
         }

@@ -15,18 +15,32 @@ use super::location_set::LocationSet;
 #[derive(Debug)]
 pub struct TimerQueue {
     scheduler: Mutex<TimerScheduler>,
-    /// Notified when the next due time moves earlier.
+    /// Maximum number of parked runs per workload.
+    parked_max: usize,
+    /// Notified when the next due time moves earlier, or a run is parked.
     due_changed: Notify,
     /// Locations that may have dead-lettered timers.
     pub dead_letters: LocationSet,
 }
 
+/// Keeps a run parked until dropped.
+pub struct ParkedRun<'a> {
+    queue: &'a TimerQueue,
+    location: WorkloadShard,
+}
+
+impl Drop for ParkedRun<'_> {
+    fn drop(&mut self) {
+        self.queue.scheduler().unpark(&self.location);
+    }
+}
+
 impl TimerQueue {
     /// Timers get half of a workload's `busy_objects_max`, so that a backlog after an outage does not starve
     /// callers.
-    pub fn new(busy_objects_max: usize) -> TimerQueue {
+    pub fn new(busy_objects_max: usize, parked_max: usize) -> TimerQueue {
         let scheduler = Mutex::new(TimerScheduler::new(busy_objects_max / 2));
-        TimerQueue { scheduler, due_changed: Notify::new(), dead_letters: LocationSet::default() }
+        TimerQueue { scheduler, parked_max, due_changed: Notify::new(), dead_letters: LocationSet::default() }
     }
 
     /// Locks the scheduler. Calls that set timers block while the guard is held.
@@ -54,7 +68,16 @@ impl TimerQueue {
         }
     }
 
-    /// Waits until the next due time moves earlier.
+    /// Lets another timer start in place of one that waits. Returns `None` if too many are parked.
+    pub fn park(&self, location: WorkloadShard) -> Option<ParkedRun<'_>> {
+        if !self.scheduler().park(&location, self.parked_max) {
+            return None;
+        }
+        self.due_changed.notify_one();
+        Some(ParkedRun { queue: self, location })
+    }
+
+    /// Waits until the next due time moves earlier, or a run is parked.
     pub async fn wait_for_earlier(&self) {
         self.due_changed.notified().await;
     }

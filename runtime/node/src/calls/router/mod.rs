@@ -201,7 +201,7 @@ impl CallRouter {
             relays: Relays::default(),
             start_guard: Arc::default(),
             time: Arc::default(),
-            follow_up: FollowUp::new(to_usize(limits.busy_objects_max)),
+            follow_up: FollowUp::new(to_usize(limits.busy_objects_max), to_usize(limits.outgoing_requests())),
             limiter: Arc::default(),
             slots: OnceLock::new(),
             limits: limits.clone(),

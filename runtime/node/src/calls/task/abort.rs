@@ -50,9 +50,12 @@ impl QueuedInterrupts {
 }
 
 impl CallContext<'_> {
-    /// Completes when the call must be aborted. `interrupts` are those of its task.
+    /// Completes when the call must be aborted. `interrupts` are those of its task. Until then, planned
+    /// changes of the shard wait for the call.
     pub(super) async fn must_abort(&self, interrupts: &QueuedInterrupts) {
         let cluster = &self.services.cluster;
+        let track = || cluster.long_calls().track(self.handle.shard, &self.workload.name, self.is_stored());
+        let _tracked = self.call.query.is_none().then(track);
         let is_superseded = async {
             tokio::select! {
                 () = interrupts.wait(), if !self.call.is_interrupt => {}

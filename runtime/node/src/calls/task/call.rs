@@ -16,7 +16,7 @@ use super::residents::Residency;
 use crate::access::AuthorizedRun;
 use crate::calls::cancel_handle::CancelHandle;
 use crate::calls::outcome::CallOutcome;
-use crate::calls::request::{Attempt, CallRequest};
+use crate::calls::request::{Attempt, CallKind, CallRequest};
 use crate::calls::start_guard::StartGuard;
 use crate::calls::state_handles::StateHandle;
 use crate::view::{View, Workload};
@@ -95,6 +95,11 @@ impl CallContext<'_> {
         self.workload.spec.resident && self.call.query.is_none()
     }
 
+    /// Returns whether the call is a timer or a message.
+    pub(super) fn is_stored(&self) -> bool {
+        matches!(self.input.kind, CallKind::Timer(_))
+    }
+
     pub(super) fn residency(&self) -> Residency<StateHandle> {
         Residency::new(self.handle, self.workload.activation)
     }
@@ -111,7 +116,7 @@ impl CallContext<'_> {
 
 /// A call that has passed the access check. Only such a call runs a guest or executes its [kind].
 ///
-/// [kind]: crate::calls::request::CallKind
+/// [kind]: CallKind
 pub(super) struct AuthorizedCall<'a> {
     pub(super) context: &'a CallContext<'a>,
     pub(super) run: AuthorizedRun,

@@ -16,6 +16,9 @@ use crate::guests::log_lines::filter_backtrace;
 use crate::problem::Code;
 use crate::view::Workload;
 
+/// The reply header in which a workflow reports that its run has failed or stalled.
+const OUTCOME_HEADER: &str = "shardloom-outcome";
+
 /// Details of the current call's failure.
 #[derive(Debug, Default)]
 pub(super) struct FailureContext {
@@ -85,6 +88,28 @@ impl ShardTask {
         } else {
             reason.to_owned()
         })
+    }
+
+    /// Counts a run that has failed or stalled in a turn that succeeded. The reply's body is the reason.
+    pub(super) fn record_workflow_outcome(
+        &mut self,
+        workload: &Workload,
+        turn: StoredCall<'_>,
+        reply: &GuestReply,
+    ) {
+        let Some(outcome) = reply.header(OUTCOME_HEADER) else { return };
+        self.context.metrics.workloads.count_workflow_outcome(&workload.name, outcome);
+        if matches!(outcome, "failed" | "stalled") {
+            let reason =
+                format!("the run has {outcome}: {}", truncate_text(&String::from_utf8_lossy(&reply.body)));
+            let failure = Failure {
+                cause: turn.cause,
+                outcome: Code::Failed.name().to_owned(),
+                method: Some(truncate_text(turn.method)),
+                ..Failure::default()
+            };
+            self.failure_context.get_or_insert_default().failed_attempt = Some((failure, reason));
+        }
     }
 
     /// Returns the failure report for a finished call, or `None` if it succeeded.

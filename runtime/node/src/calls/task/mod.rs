@@ -8,7 +8,7 @@
 //! |---|---|
 //! | other kinds of calls with a guest | `streamed`, `query`, `timer`, `messages` |
 //! | calls without a guest | `row_edits`, `sql`, `staged_restore`, `erasure`, `expiry`, `closed_sockets` |
-//! | interrupts and lost epochs | [`abort`] |
+//! | waiting calls | [`abort`] for interrupts and lost epochs, `parking` |
 //! | deduplication | [`earlier_attempts`] |
 //! | instances | the pool of [`instances`], `residents`; `request_gate` holds back outgoing requests |
 //! | writes | `large_values`, `placement_guard`, and the [`query_lock`] |
@@ -28,6 +28,7 @@ pub mod gate;
 pub mod instances;
 mod large_values;
 mod messages;
+mod parking;
 mod placement_guard;
 mod query;
 pub mod query_lock;
@@ -68,7 +69,7 @@ use self::query_lock::ObjectLocks;
 use self::reply::CallCompletion;
 pub use self::reply::state_deleted_problem;
 use self::residents::Residents;
-pub use self::timer::http_target;
+pub use self::timer::{FROM_HEADER, http_target};
 pub use self::warm_instance::{QUERY_TIMEOUT, WarmInstance, call_duration_max};
 use super::follow_up::FollowUp;
 use super::outcome::CallOutcome;
@@ -136,6 +137,8 @@ pub struct ShardTask {
     handle: Option<Arc<StateHandle>>,
     gate: OutputGate,
     interrupts: Arc<QueuedInterrupts>,
+    /// Counts the current call against `busy_objects_max`.
+    busy_permit: Option<OwnedSemaphorePermit>,
     /// The counters of the version that ran last.
     counts: Option<Arc<VersionCounters>>,
     /// The size of the last reply, which is the estimate for the next one.
@@ -165,6 +168,7 @@ impl ShardTask {
             handle,
             gate,
             interrupts: Arc::default(),
+            busy_permit: None,
             counts,
             reply_bytes: 0,
             failure_context,
@@ -217,6 +221,7 @@ impl ShardTask {
             let _ = call.reply.send(CallOutcome::NotRun);
             return finished_count + 1;
         }
+        self.busy_permit = busy_permit;
         if self.warm.is_none() {
             finished_count += self.wait_until_ready(&call).await;
         }
@@ -225,7 +230,7 @@ impl ShardTask {
         } else {
             finished_count += 1;
         }
-        drop(busy_permit);
+        self.busy_permit = None;
         finished_count
     }
 

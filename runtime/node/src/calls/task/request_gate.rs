@@ -4,6 +4,7 @@
 //! itself does not wait: calls that send nothing still run ahead of the quorum.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -17,6 +18,7 @@ pub(super) struct RequestGate {
     hosts: Arc<dyn OutgoingHttp>,
     /// `None` before the first call, because start code reads no state.
     barrier: Mutex<Option<Barrier>>,
+    has_sent: AtomicBool,
 }
 
 #[derive(Clone)]
@@ -27,7 +29,7 @@ struct Barrier {
 
 impl RequestGate {
     pub(super) fn new(hosts: Arc<dyn OutgoingHttp>) -> Arc<RequestGate> {
-        Arc::new(RequestGate { hosts, barrier: Mutex::default() })
+        Arc::new(RequestGate { hosts, barrier: Mutex::default(), has_sent: AtomicBool::new(false) })
     }
 
     fn barrier(&self) -> MutexGuard<'_, Option<Barrier>> {
@@ -37,6 +39,12 @@ impl RequestGate {
     /// Makes later requests wait until `committed` reaches `position`. They fail if the epoch ends first.
     pub(super) fn close_until(&self, committed: watch::Receiver<Position>, position: Position) {
         *self.barrier() = Some(Barrier { committed, position });
+        self.has_sent.store(false, Ordering::Relaxed);
+    }
+
+    /// Returns whether the current call has sent a request.
+    pub(super) fn has_sent(&self) -> bool {
+        self.has_sent.load(Ordering::Relaxed)
     }
 }
 
@@ -46,6 +54,7 @@ impl OutgoingHttp for RequestGate {
         request: http::Request<OutgoingBody>,
         patience: OutgoingTimeouts,
     ) -> BoxFuture<'static, Result<OutgoingResponse, OutgoingError>> {
+        self.has_sent.store(true, Ordering::Relaxed);
         let (hosts, barrier) = (Arc::clone(&self.hosts), self.barrier().clone());
         async move {
             if let Some(Barrier { mut committed, position }) = barrier

@@ -14,6 +14,7 @@ use shardloom_objects::timers::{
 use shardloom_protocol::call::GuestFailure;
 use shardloom_protocol::live::ObjectName;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
+use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{RunOutcome, order_writes};
 
@@ -31,7 +32,7 @@ use crate::problem::{Code, Problem};
 use crate::view::Workload;
 
 /// The header that identifies a caller other than a client to the guest.
-pub(super) const FROM_HEADER: &str = "shardloom-from";
+pub const FROM_HEADER: &str = "shardloom-from";
 /// The URI authority that an HTTP component sees in calls that no client made.
 const AUTHORITY: &str = "shardloom";
 /// The lowest status with which an HTTP component rejects a call.
@@ -47,9 +48,11 @@ impl ShardTask {
     ) -> CallCompletion {
         let key = cx.key();
         let complete_unchanged = |answer| cx.complete(Ok(LogEffect::Unchanged), Ok(answer));
+        let (cluster, shard) = (&self.context.cluster, ShardEpoch { shard: self.shard, epoch: cx.epoch() });
         if command.act == TimerAction::Fire
             && command.name != RESTORING
-            && self.context.cluster.view().is_paused_or_fenced(&cx.workload.name)
+            && (cluster.view().is_paused_or_fenced(&cx.workload.name)
+                || cluster.long_calls().defers(shard, &cx.workload.name))
         {
             return CallCompletion::without_writes(
                 CallOutcome::NotRun,
@@ -147,6 +150,9 @@ impl ShardTask {
             Vec::new()
         };
         let mut write_result = write_timer(cx, name, next(run, reason).as_ref(), guest_writes).await;
+        if let (Ok(_), Ok(Ok(reply))) = (&write_result, &answer) {
+            self.record_workflow_outcome(workload, stored_call, reply);
+        }
         if let Some((code, message)) =
             write_result.as_ref().err().and_then(ShardWriteError::as_failed_attempt)
         {

@@ -160,11 +160,15 @@ impl ShardTask {
             request.headers.push((RESIDENT_HEADER.to_owned(), true.to_string()));
         }
         warm.gate_requests(cx.handle);
+        let requests = warm.requests.clone();
         let call_result = tokio::select! {
             biased;
             call_result = warm.call(request, deadline, view) => Some(call_result),
             // Boxed on first use, because most calls finish without waiting.
             () = async { Box::pin(cx.must_abort(&self.interrupts)).await } => None,
+            never = async { Box::pin(cx.park(requests.as_deref(), &mut self.busy_permit)).await } => {
+                match never {}
+            }
         };
         let (warm, CallOutput { result, writes }) = call_result?;
         let has_timed_out = matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use shardloom_api::workflows::{
-    WorkflowChange, WorkflowChanged, WorkflowDetails, WorkflowListQuery, WorkflowQuery, WorkflowRuns,
+    WorkflowBatch, WorkflowBatchResult, WorkflowChange, WorkflowChanged, WorkflowDetails, WorkflowListQuery,
+    WorkflowQuery, WorkflowRuns,
 };
 
 use super::workloads::audit_read;
@@ -37,5 +38,13 @@ pub async fn change(
     server: Arc<NodeServer>,
     request: AdminRequest<(), WorkflowChange>,
 ) -> Result<WorkflowChanged, Problem> {
-    workflows::change(&server, &request.authorization, &request.parameter, request.body).await
+    workflows::changes::change(&server, &request.authorization, &request.parameter, request.body).await
+}
+
+/// `POST /v1/workloads/{name}/workflows`
+pub async fn change_many(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), WorkflowBatch>,
+) -> Result<WorkflowBatchResult, Problem> {
+    workflows::changes::change_many(&server, &request.authorization, &request.parameter, request.body).await
 }

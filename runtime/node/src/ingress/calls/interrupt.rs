@@ -1,14 +1,16 @@
 //! Asks the handler whether a call may interrupt its object. Otherwise a caller that the handler would reject
 //! could still abort the object's calls.
 
+use shardloom_objects::sockets;
 use std::sync::Arc;
 
 use shardloom_protocol::call::Executed;
-use shardloom_protocol::live::QuerySource;
+use shardloom_protocol::live::{QuerySource, SocketHook};
 
 use super::route_call;
 use crate::calls::outcome::CallResponse;
 use crate::calls::request::{CHECKED_INTERRUPT_HEADER, CallKind, CallRequest};
+use crate::calls::task::FROM_HEADER;
 use crate::problem::Problem;
 use crate::server::NodeServer;
 use crate::view::Workload;
@@ -17,24 +19,37 @@ use crate::view::Workload;
 const CHECK_HEADER: &str = "shardloom-interrupt";
 
 /// Runs the call as a query, and marks it as an interrupt if that succeeds. Otherwise returns the query's
-/// result, which is then the call's.
+/// result, which is then the call's. A socket's message runs in any case, and interrupts only if the
+/// query returns `true`.
 pub(super) async fn check(
     server: &NodeServer,
     version: &Workload,
     bearer: Option<&[u8]>,
     call: &mut CallRequest,
 ) -> Option<Result<CallResponse, Problem>> {
+    let socket = match &call.kind {
+        CallKind::Call => None,
+        CallKind::Socket(context)
+            if SocketHook::from_headers(&call.request.headers) == Some(SocketHook::Message) =>
+        {
+            Some(context.socket)
+        }
+        _ => return None,
+    };
     let open_query = server.router.register_call();
     let kind = CallKind::Query(Arc::new(QuerySource::Client));
     // The query's reply must not count against the call's reservation.
     let mut query = CallRequest { id: open_query.id(), kind, in_flight: None, ..call.clone() };
-    Arc::make_mut(&mut query.request).headers.push((CHECK_HEADER.to_owned(), "check".to_owned()));
+    let headers = &mut Arc::make_mut(&mut query.request).headers;
+    headers.push((CHECK_HEADER.to_owned(), "check".to_owned()));
+    headers.extend(socket.map(|socket| (FROM_HEADER.to_owned(), sockets::sender(socket))));
     match route_call(server, version, None, bearer, query).await {
-        Ok(CallResponse { result: Ok(_), .. }) => {
+        Ok(CallResponse { result: Ok(reply), .. }) if socket.is_none() || reply.body == "true" => {
             let header = (CHECKED_INTERRUPT_HEADER.to_owned(), true.to_string());
             Arc::make_mut(&mut call.request).headers.push(header);
             None
         }
+        _ if socket.is_some() => None,
         rejection => Some(rejection.map_err(|problem| problem.executed(Executed::No))),
     }
 }

@@ -249,7 +249,7 @@ pub(super) async fn execute(
     };
     let bearer = bearer(&parts.headers);
     let mut rejection = None;
-    if matches!(call.kind, CallKind::Call) && version.spec.interrupting.contains(&call.request.method) {
+    if version.spec.interrupting.contains(&call.request.method) {
         rejection = Box::pin(interrupt::check(server, version, bearer, &mut call)).await;
     }
     let result = match rejection {

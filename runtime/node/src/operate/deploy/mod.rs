@@ -19,9 +19,9 @@ use shardloom_control::{
     ControlCommand, ControlOutcome, FormatLevel, Labels, RestoreError, VersionChange, check_canary, features,
 };
 use shardloom_host::{
-    AdmittedComponent, DeclaredSettings, World, imports_calendar, imports_erasure, imports_expiry,
-    imports_feed, imports_messages, imports_queries, imports_timers, level_10_import, missing_imports,
-    outgoing_http,
+    AdmittedComponent, DeclaredSettings, World, imports_calendar, imports_ephemeral_frames, imports_erasure,
+    imports_expiry, imports_feed, imports_messages, imports_queries, imports_timers, level_10_import,
+    missing_imports, outgoing_http,
 };
 use shardloom_objects::rows::{ERASED_SINCE, LIVE_SINCE};
 use shardloom_protocol::grant::Grant;
@@ -402,6 +402,12 @@ async fn check_compatibility(
         let is_reached = builds::wait_for_level(&server.cluster, features::MESSAGES).await;
         let message = |message| format!("{name} uses messages or TTLs: {message}");
         is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
+    }
+    if imports_ephemeral_frames(&imports) {
+        let is_reached = builds::wait_for_level(&server.cluster, features::EPHEMERAL_FRAMES).await;
+        is_reached.map_err(|error| {
+            Problem::new(Code::Refused, format!("{name} sends ephemeral frames: {error}"))
+        })?;
     }
     if server.cluster.view().format_level < features::WAITING_HANDLERS {
         let is_async = server.guests.handler(&spec.component).await.is_ok_and(|handler| handler.is_async());

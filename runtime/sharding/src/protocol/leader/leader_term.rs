@@ -313,6 +313,11 @@ impl LeaderTerm {
                     self.moves.handle_progress(now, shard_epoch, progress)
                 });
             }
+            ToLeader::WaitingForCalls { shards } => {
+                shards
+                    .into_iter()
+                    .for_each(|shard_epoch| self.moves.handle_waiting_for_calls(now, shard_epoch));
+            }
             ToLeader::Held { shards } => {
                 shards.into_iter().for_each(|shard_epoch| self.moves.handle_calls_held(now, shard_epoch))
             }

@@ -223,6 +223,14 @@ impl MoveScheduler {
         }
     }
 
+    /// Records that the owner waits for long calls. The move has not stalled, and needs no slot.
+    pub(super) fn handle_waiting_for_calls(&mut self, now: Time, shard_epoch: ShardEpoch) {
+        let Some(running_move) = self.learning_move(shard_epoch) else { return };
+        running_move.last_progress = now;
+        let was_waiting = std::mem::replace(&mut running_move.waits_for_calls, true);
+        self.should_refill |= !was_waiting;
+    }
+
     /// Asks the owners to hold the calls of the small moves that have caught up, once all have or the first
     /// has waited long enough.
     pub(super) fn hold_batch(&mut self, now: Time, out: &mut LeaderOutbox) {

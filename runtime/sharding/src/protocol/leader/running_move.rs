@@ -43,6 +43,8 @@ pub(super) struct RunningMove {
     shard_bytes: u64,
     pub(super) since: Time,
     pub(super) phase: MovePhase,
+    /// Whether the copy is done, and the owner delays its report for long calls.
+    pub(super) waits_for_calls: bool,
     pub(super) progress: LearnProgress,
     /// When the learners last made progress.
     pub(super) last_progress: Time,
@@ -73,6 +75,7 @@ impl RunningMove {
                 .collect(),
             since: now,
             phase: MovePhase::Learning { requested_at: now },
+            waits_for_calls: false,
             progress: LearnProgress::default(),
             last_progress: now,
             first_report: None,
@@ -82,6 +85,7 @@ impl RunningMove {
     /// Returns the nodes that are currently sending or receiving data for this move.
     pub(super) fn busy_nodes(&self) -> impl Iterator<Item = NodeId> {
         let is_copying = matches!(self.phase, MovePhase::Learning { .. } | MovePhase::CaughtUp { .. })
+            && !self.waits_for_calls
             && !self.gains.is_empty();
         let nodes = self.gains.iter().map(|gain| gain.node).chain([self.from]);
         nodes.filter(move |_| is_copying)
@@ -106,7 +110,9 @@ impl RunningMove {
     /// Returns the part of [`Self::total_bytes`] that has been copied.
     pub(super) fn copied_bytes(&self) -> u64 {
         match self.phase {
-            MovePhase::Learning { .. } => self.progress.sent_bytes.min(self.total_bytes()),
+            MovePhase::Learning { .. } if !self.waits_for_calls => {
+                self.progress.sent_bytes.min(self.total_bytes())
+            }
             _ => self.total_bytes(),
         }
     }
@@ -120,6 +126,7 @@ impl RunningMove {
             loses: self.loses.clone(),
             reason: self.reason,
             step: match self.phase {
+                MovePhase::Learning { .. } if self.waits_for_calls => MoveStep::Holding,
                 MovePhase::Learning { .. } | MovePhase::CaughtUp { .. } => MoveStep::Learning,
                 MovePhase::Holding { .. } | MovePhase::Due { .. } => MoveStep::Holding,
                 MovePhase::Proposed { .. } => MoveStep::HandingOver,

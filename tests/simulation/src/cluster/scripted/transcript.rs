@@ -158,6 +158,7 @@ fn format_to_leader(message: &ToLeader) -> Option<String> {
         },
         ToLeader::CatchingUp { .. } => "CatchingUp".to_owned(),
         ToLeader::CaughtUp { .. } => "CaughtUp".to_owned(),
+        ToLeader::WaitingForCalls { .. } => "WaitingForCalls".to_owned(),
         ToLeader::Held { .. } => "Held".to_owned(),
         ToLeader::Leaving { .. } => "Leaving".to_owned(),
         ToLeader::Renew { .. } | ToLeader::Space { .. } => return None,

@@ -34,7 +34,7 @@ pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::
         command
     };
     let script = format!("{SCRIPTS}/{script}");
-    if !directory.join(&script).exists() {
+    if !directory.join(&script).exists() || lacks_sdk_packages(directory) {
         run(isolated_command("npm").args(["install", "--no-audit", "--no-fund", "--loglevel=error"]))?;
     }
     let out = std::path::absolute(out)?;
@@ -50,4 +50,13 @@ pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::
         node.args(["--world", world]);
     }
     run(&mut node)
+}
+
+/// Returns whether a dependency of the SDK is not installed, as after `shardloom sdk update`.
+fn lacks_sdk_packages(directory: &Path) -> bool {
+    let Ok(sdk) = directory.join(SCRIPTS).join("..").canonicalize() else { return true };
+    let manifest = std::fs::read(sdk.join("package.json")).unwrap_or_default();
+    let manifest: serde_json::Value = serde_json::from_slice(&manifest).unwrap_or_default();
+    let is_installed = |name| sdk.ancestors().any(|parent| parent.join("node_modules").join(name).exists());
+    manifest["dependencies"].as_object().is_some_and(|packages| !packages.keys().all(is_installed))
 }

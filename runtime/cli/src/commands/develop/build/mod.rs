@@ -92,6 +92,7 @@ fn next_step(kind: ProjectKind, directory: &str) -> String {
 /// Builds a project and returns the path of its component. If a tool is missing, the error says how to
 /// install it. Compiler errors are printed by the tool itself.
 pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathBuf> {
+    super::sdk::note_if_outdated(directory, project);
     let out = project.component_path(directory);
     let pending = PendingBuild::new(directory, project)?;
     // Only `wasi:http` components set `key_from`.

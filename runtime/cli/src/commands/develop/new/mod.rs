@@ -1,7 +1,5 @@
 //! `shardloom new`: creates a project that is ready to build, test and deploy.
 
-mod embedded;
-mod files;
 mod template;
 
 use std::fs;
@@ -14,12 +12,12 @@ use serde_json::json;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::workload::StateScope;
 
+use super::embedded::{Files, WIT};
+use super::sdk::{self, PROGRAM_FILE, RECORD_FILE, SdkRecord};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind, check_name};
-use embedded::WIT;
-use files::files;
-use template::{Files, README, Template};
+use template::{README, Template, placement_files};
 
 /// The command that runs a workload during development.
 const DEV_COMMAND: &str = "shardloom dev --watch";
@@ -110,6 +108,20 @@ impl New {
         template.check_exists(self.lang)?;
         Ok(Some(template))
     }
+}
+
+/// Returns all files of a new project except its manifest. Only a workload has a template.
+fn files(project: &Project, template: Option<Template>) -> anyhow::Result<Files> {
+    let mut files = match template {
+        Some(template) => template.files(project.language, &project.name),
+        None => placement_files(project.kind, project.language, &project.name),
+    };
+    let sdk_files = sdk::files(project, template == Some(Template::Http))?;
+    files.insert(RECORD_FILE.into(), SdkRecord::of(&sdk_files).encode()?);
+    files.extend(sdk_files);
+    let ignored = format!("*.wasm\n/target\n/node_modules\n/.venv\n__pycache__\n{PROGRAM_FILE}\n");
+    files.insert(".gitignore".into(), ignored);
+    Ok(files)
 }
 
 fn next_steps(project: &Project, template: Option<Template>, files: &Files) -> String {

@@ -3,18 +3,14 @@
 //! A language's default template is the directory `LANGUAGE`. Each other template is `LANGUAGE-TEMPLATE`, and
 //! is laid over the default one, so that it need not repeat files such as `package.json.in`.
 
-use std::collections::BTreeMap;
 use std::fmt;
 
 use anyhow::bail;
 use clap::ValueEnum;
 use serde::Serialize;
 
-use super::embedded::{EmbeddedFile, TEMPLATES};
+use crate::commands::develop::embedded::{EmbeddedFile, Files, TEMPLATES};
 use crate::project::{Language, ProjectKind};
-
-/// Files, by their paths in the project.
-pub(super) type Files = BTreeMap<String, String>;
 
 pub(super) const README: &str = "README.md";
 

@@ -115,6 +115,11 @@ impl TestSession {
                 let call = self.call.as_mut().context("cannot change a socket: no call is in progress")?;
                 change_sockets(operation, args, call).map(|()| reply)
             }
+            "socket-hint" => {
+                self.invocation_kind.check_allowed("hint")?;
+                let call = self.call.as_ref().context("cannot send a frame: no call is in progress")?;
+                self.sockets.send_ephemeral(args, call).map(|()| reply)
+            }
             "end" => self.end(&args.next::<String>()?),
             "ask" => self.begin_query(args),
             "publish" | "publish-binary" | "hint" | "hint-binary" | "recheck" => {

@@ -51,9 +51,7 @@ impl TestSockets {
         for (id, socket) in self.0.iter_mut().filter(|(_, socket)| socket.key == key && !socket.is_removed) {
             socket.unread.extend(entries.iter().filter_map(|entry| match socket.filter.apply(entry)? {
                 SocketOutput::Connected => None,
-                SocketOutput::Frame(FeedEvent { data, is_binary, .. }) => {
-                    Some((if *is_binary { "binary" } else { "text" }, data.to_vec()))
-                }
+                SocketOutput::Frame(frame) => Some(encode_frame(frame)),
                 SocketOutput::Close(CloseFrame { code, reason }) => {
                     Some(("close", format!("{code} {reason}").into()))
                 }
@@ -61,6 +59,19 @@ impl TestSockets {
             if socket.filter.is_open() && !host.has_socket(key, *id)? {
                 socket.unread.push(("close", RELOAD.into()));
                 socket.is_removed = true;
+            }
+        }
+        Ok(())
+    }
+
+    /// Delivers an ephemeral frame.
+    pub(super) fn send_ephemeral(&mut self, mut args: LineReader<'_>, call: &TestCall) -> anyhow::Result<()> {
+        let (id, frame) = (args.optional::<String>()?, read_frame(&mut args)?);
+        let recipients =
+            call.transaction.check_ephemeral_frame(&call.key, id.as_deref(), &read_ids(args)?, &frame)?;
+        for socket in self.0.values_mut() {
+            if socket.key == call.key && !socket.is_removed && socket.filter.receives(&recipients) {
+                socket.unread.push(encode_frame(&frame));
             }
         }
         Ok(())
@@ -82,8 +93,8 @@ pub(super) fn change_sockets(
     let TestCall { key, transaction, .. } = call;
     if operation == "broadcast" {
         let frame = read_frame(&mut args)?;
-        let except = std::iter::from_fn(|| args.optional::<String>().transpose());
-        return Ok(transaction.broadcast_frame(key, &except.collect::<anyhow::Result<Vec<_>>>()?, frame)?);
+
+        return Ok(transaction.broadcast_frame(key, &read_ids(args)?, frame)?);
     }
     let id: String = args.next()?;
     Ok(match operation {
@@ -101,4 +112,12 @@ fn read_frame(args: &mut LineReader<'_>) -> anyhow::Result<FeedEvent> {
         "binary" => FeedEvent::binary("", args.bytes()?),
         other => bail!("unknown frame kind {other:?}"),
     })
+}
+
+fn read_ids(mut args: LineReader<'_>) -> anyhow::Result<Vec<String>> {
+    std::iter::from_fn(|| args.optional().transpose()).collect()
+}
+
+fn encode_frame(frame: &FeedEvent) -> (&'static str, Vec<u8>) {
+    (if frame.is_binary { "binary" } else { "text" }, frame.data.to_vec())
 }

@@ -336,3 +336,21 @@ fn ineligible_node_gets_copies_but_no_handovers() {
     moves.start_queued(second(0), &control, 2, |_| None, &mut out);
     assert_eq!(moves.changes().map(|change| change.shard.0).collect::<Vec<_>>(), [1, 3]);
 }
+
+#[test]
+fn wait_for_calls_is_no_stall_and_frees_its_slot() {
+    let control = control();
+    let (mut moves, mut out) = start_moves(&control);
+    take_learn_requests(&mut out);
+    moves.handle_waiting_for_calls(second(0), shard_epoch(&control, 0));
+    moves.start_queued(second(0), &control, 2, |_| None, &mut out);
+    assert_eq!(take_learn_requests(&mut out), [2]);
+    for now in (1..200).map(second) {
+        moves.tick(now, &TIMING, &control, &mut out);
+        assert!(take_learn_requests(&mut out).contains(&0) && moves.take_due(now, &TIMING).is_empty());
+        moves.handle_waiting_for_calls(now, shard_epoch(&control, 0));
+    }
+    moves.handle_caught_up(second(200), shard_epoch(&control, 0), &mut out);
+    moves.handle_calls_held(second(200), shard_epoch(&control, 0));
+    assert_eq!(moves.take_due(second(200), &TIMING).len(), 1);
+}

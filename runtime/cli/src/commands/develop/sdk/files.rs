@@ -1,4 +1,4 @@
-//! The files of a new project: a starter template, the SDK for its language, and the WIT files.
+//! The files of a project's copy of the SDK, including the WIT files.
 //!
 //! All of them are embedded in the binary, so the SDK always matches the cluster's version and nothing has to
 //! be downloaded.
@@ -7,32 +7,28 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use super::embedded::{
-    C, C_SHARD_FUNCTION, C_WEIGHER, EmbeddedFile, GO, JAVASCRIPT, JAVASCRIPT_CLIENT, PYTHON,
+use crate::commands::develop::embedded::{
+    C, C_SHARD_FUNCTION, C_WEIGHER, EmbeddedFile, Files, GO, JAVASCRIPT, JAVASCRIPT_CLIENT, PYTHON,
     PYTHON_PLACEMENT, RUST, WIT,
 };
-use super::template::{Files, Template, placement_files};
 use crate::project::{Language, Project, ProjectKind};
 
 /// The directory of the SDK, for languages in which it is a separate package.
-const SDK: &str = "shardloom-guest/";
+pub(super) const SDK: &str = "shardloom-guest/";
 
 /// The directory of the JavaScript client.
-const CLIENT: &str = "shardloom-client/";
+pub(super) const CLIENT: &str = "shardloom-client/";
 
 /// The SDK file that holds the path of this binary, so that tests can start it as their host even if it is
 /// not on `PATH`.
-const PROGRAM_FILE: &str = ".shardloom-program";
+pub(crate) const PROGRAM_FILE: &str = ".shardloom-program";
 
-/// Returns all files of a new project except its manifest. Only a workload has a template.
-pub(super) fn files(project: &Project, template: Option<Template>) -> anyhow::Result<Files> {
-    let mut files = match template {
-        Some(template) => template.files(project.language, &project.name),
-        None => placement_files(project.kind, project.language, &project.name),
-    };
+/// Returns the files. `is_plain_wasi` selects a Rust project that uses generated bindings instead of the SDK.
+pub(crate) fn files(project: &Project, is_plain_wasi: bool) -> anyhow::Result<Files> {
+    let mut files = Files::new();
     let is_workload = project.kind == ProjectKind::Workload;
     match project.language {
-        Language::Rust if !is_workload || template == Some(Template::Http) => add(&mut files, "wit/", WIT),
+        Language::Rust if !is_workload || is_plain_wasi => add(&mut files, "wit/", WIT),
         Language::Rust => {
             add(&mut files, SDK, RUST);
             add_program_path(&mut files, SDK);
@@ -70,8 +66,6 @@ pub(super) fn files(project: &Project, template: Option<Template>) -> anyhow::Re
             add_program_path(&mut files, SDK);
         }
     }
-    let ignored = format!("*.wasm\n/target\n/node_modules\n/.venv\n__pycache__\n{PROGRAM_FILE}\n");
-    files.insert(".gitignore".into(), ignored);
     Ok(files)
 }
 

@@ -1,5 +1,10 @@
 //! Repository files embedded in the binary for new projects: the WIT files, SDKs and templates.
 
+use std::collections::BTreeMap;
+
+/// Files, by their paths in the project.
+pub(super) type Files = BTreeMap<String, String>;
+
 /// An embedded file: its path within its set, and its contents.
 pub(super) type EmbeddedFile = (&'static str, &'static str);
 

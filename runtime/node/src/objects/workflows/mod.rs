@@ -1,26 +1,24 @@
 //! Reads workflow runs from their objects' rows, which `docs/design/workflows.md` describes. No guest code
 //! runs, so a run can be inspected even if its workload is broken.
 
-use std::time::Duration;
+pub mod changes;
+
+use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use futures::stream::{self, StreamExt};
 use serde::Deserialize;
 use serde_json::Value;
 use shardloom_api::objects::ObjectListQuery;
-use shardloom_api::timers::TimerListQuery;
+use shardloom_api::timers::{Timer, TimerListQuery};
 use shardloom_api::workflows::{
-    WorkflowChange, WorkflowChanged, WorkflowDetails, WorkflowListQuery, WorkflowQuery, WorkflowRun,
-    WorkflowRuns, WorkflowSignal, WorkflowStatus, WorkflowStep,
+    WorkflowDetails, WorkflowListQuery, WorkflowQuery, WorkflowRun, WorkflowRuns, WorkflowSignal,
+    WorkflowStall, WorkflowStatus, WorkflowStep,
 };
-use shardloom_control::features;
 use shardloom_objects::key_layout::KeySpace;
-use shardloom_protocol::call::GuestRequest;
 
 use super::paging::{PAGE_ROWS_MAX, page_size};
-use super::{inspect, internal_call, timers};
-use crate::access::AuthorizedAction;
-use crate::calls::request::CallKind;
+use super::{inspect, timers};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -61,6 +59,19 @@ struct JournalRow {
     timed_out: bool,
     step_index: Option<usize>,
     error: Option<String>,
+    version: Option<u64>,
+    stall: Option<StoredStall>,
+    compensating: bool,
+    skipped: bool,
+}
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct StoredStall {
+    code: String,
+    message: String,
+    /// The run's `updated_at`. It differs once an older SDK, which keeps unknown fields, has continued the run.
+    at: Option<f64>,
 }
 
 #[derive(Default, Deserialize)]
@@ -85,21 +96,22 @@ pub async fn list(
     workload: &str,
     query: WorkflowListQuery,
 ) -> Result<WorkflowRuns, Problem> {
-    let WorkflowListQuery { prefix, status, after, limit } = query;
+    let WorkflowListQuery { prefix, status, after, limit, .. } = query.clone();
     if status.is_some_and(|status| !WorkflowStatus::OF_RUNS.contains(&status)) {
         let names = WorkflowStatus::OF_RUNS.map(WorkflowStatus::name).join(", ");
         return Err(Problem::new(Code::BadRequest, format!("`status` must be one of {names}")));
     }
     let objects = ObjectListQuery { prefix, after, limit: Some(PAGE_ROWS_MAX) };
     let objects = inspect::list(server, workload, objects).await?;
-    let mut page =
-        WorkflowRuns { runs: Vec::new(), next: objects.next, unknown_shards: objects.unknown_shards };
+    let (stalls, unknown_shards) = &dead_letters(server, workload, &objects.objects).await?;
+    let unknown_shards = objects.unknown_shards.max(*unknown_shards);
+    let mut page = WorkflowRuns { runs: Vec::new(), next: objects.next, unknown_shards };
     let mut unread = objects.objects.len();
-    let read = |key: String| async move { RunReader { server, workload, key: &key }.run().await };
+    let read = |key: String| async move { RunReader { server, workload, key: &key }.run(stalls).await };
     let mut runs = stream::iter(objects.objects).map(read).buffered(CONCURRENCY);
     while let Some(run) = runs.next().await {
         unread -= 1;
-        page.runs.extend(run?.filter(|run| status.is_none_or(|status| run.status == status)));
+        page.runs.extend(run?.filter(|run| query.matches(run)));
         if page.runs.len() == page_size(limit) && unread > 0 {
             page.next = page.runs.last().map(|run| run.key.clone());
             break;
@@ -133,7 +145,7 @@ pub async fn show(
         details.input = reader.get(INPUT_ROW).await?.as_deref().map(to_value);
         details.result = reader.get(RESULT_ROW).await?.as_deref().map(to_value);
     }
-    if !details.run.status.is_finished() {
+    if details.run.is_active() {
         let needs_timer = reader.needs_timer(&JournalRow::decode(&run_row), &details.steps).await?;
         let timers = TimerListQuery { key: Some(query.key.clone()), ..Default::default() };
         let page = timers::listing::list(server, workload, timers).await?;
@@ -141,6 +153,7 @@ pub async fn show(
         let is_conclusive = page.unknown_shards == 0
             && (!page.more || page.timers.last().is_some_and(|timer| timer.name.as_str() > TIMER));
         details.timer = page.timers.into_iter().find(|timer| timer.name == TIMER);
+        details.run.stall = details.run.stall.or_else(|| dead_letter_stall(details.timer.as_ref()?));
         if needs_timer && is_conclusive && details.timer.is_none() {
             // A turn may have cancelled the timer after the first read. Every turn changes the run's row.
             details.is_timer_missing = reader.get(RUN_ROW).await? == Some(run_row);
@@ -149,32 +162,41 @@ pub async fn show(
     Ok(details)
 }
 
-/// Signals or cancels a run for an admin, and records that in the audit log.
-pub async fn change(
+/// Returns the stalls of the runs among `keys`, which are sorted, whose timers are dead letters. A turn that
+/// traps cannot store a stall. Also returns the number of shards that could not be read.
+async fn dead_letters(
     server: &NodeServer,
-    authorization: &AuthorizedAction,
     workload: &str,
-    change: WorkflowChange,
-) -> Result<WorkflowChanged, Problem> {
-    /// A signal waits for the running step.
-    const TIMEOUT: Duration = Duration::from_secs(120);
-    let WorkflowChange { key, method, arguments } = change;
-    if method != "signal" && method != "cancel" {
-        return Err(Problem::new(Code::BadRequest, "`method` must be signal or cancel"));
+    keys: &[String],
+) -> Result<(BTreeMap<String, WorkflowStall>, usize), Problem> {
+    let (mut stalls, mut unknown_shards) = (BTreeMap::new(), 0);
+    let mut query = TimerListQuery {
+        given_up: true,
+        after_key: keys.first().cloned(),
+        limit: Some(PAGE_ROWS_MAX),
+        ..Default::default()
+    };
+    loop {
+        let page = timers::listing::list(server, workload, query.clone()).await?;
+        unknown_shards = unknown_shards.max(page.unknown_shards);
+        stalls.extend(
+            page.timers.iter().filter_map(|timer| Some((timer.key.clone(), dead_letter_stall(timer)?))),
+        );
+        match page.timers.last() {
+            Some(last) if page.more && Some(&last.key) <= keys.last() => {
+                (query.after_key, query.after_name) = (Some(last.key.clone()), Some(last.name.clone()));
+            }
+            _ => return Ok((stalls, unknown_shards)),
+        }
     }
-    if server.cluster.view().format_level < features::ADMIN_CALLS {
-        return Err(Problem::new(Code::Refused, "this requires format level 11: upgrade all nodes"));
-    }
-    // Another class may have methods with these names.
-    let reader = RunReader { server, workload, key: &key };
-    reader.get(RUN_ROW).await?.ok_or_else(|| no_run(workload, &key))?;
-    let action = format!("{method} the workflow run {key:?} in {workload}");
-    let body = serde_json::Value::from(arguments).to_string().into();
-    let request = GuestRequest { key, method, headers: Vec::new(), body, http: None };
-    let result = internal_call::send(server, workload, request, CallKind::Admin, TIMEOUT).await;
-    let rejection = result.as_ref().err().map(|problem| problem.detail.clone());
-    server.cluster.record_audit(authorization, action, None, rejection).await;
-    Ok(WorkflowChanged { changed: result?.body == "true" })
+}
+
+fn dead_letter_stall(timer: &Timer) -> Option<WorkflowStall> {
+    let stall = || WorkflowStall {
+        code: "dead-letter".to_owned(),
+        message: timer.trouble.clone().unwrap_or_default(),
+    };
+    (timer.name == TIMER && timer.due_unix_ms.is_none()).then(stall)
 }
 
 fn no_run(workload: &str, key: &str) -> Problem {
@@ -182,14 +204,24 @@ fn no_run(workload: &str, key: &str) -> Problem {
 }
 
 impl RunReader<'_> {
-    async fn run(self) -> Result<Option<WorkflowRun>, Problem> {
-        Ok(self.get(RUN_ROW).await?.map(|row| to_run(self.key, &row)))
+    async fn run(
+        self,
+        dead_letters: &BTreeMap<String, WorkflowStall>,
+    ) -> Result<Option<WorkflowRun>, Problem> {
+        let Some(row) = self.get(RUN_ROW).await? else { return Ok(None) };
+        let mut run = to_run(self.key, &row);
+        if run.is_active() && run.stall.is_none() {
+            run.stall = dead_letters.get(self.key).cloned();
+        }
+        Ok(Some(run))
     }
 
     /// Returns whether only its timer can continue an unfinished run.
     async fn needs_timer(self, run: &JournalRow, steps: &[WorkflowStep]) -> Result<bool, Problem> {
         if run.status != WorkflowStatus::Waiting {
-            return Ok(matches!(run.status, WorkflowStatus::Running | WorkflowStatus::Sleeping));
+            return Ok(
+                run.compensating || matches!(run.status, WorkflowStatus::Running | WorkflowStatus::Sleeping)
+            );
         }
         let Some(step) = run.step_index.and_then(|index| steps.get(index)) else { return Ok(false) };
         if step.wake_unix_ms.is_some() {
@@ -254,12 +286,16 @@ impl JournalRow {
 
 fn to_run(key: &str, row: &[u8]) -> WorkflowRun {
     let row = JournalRow::decode(row);
+    let stall = row.stall.filter(|stall| stall.at == row.updated_at);
     WorkflowRun {
         key: key.to_owned(),
         id: row.id,
         status: row.status,
         started_unix_ms: to_unix_ms(row.started_at),
         updated_unix_ms: to_unix_ms(row.updated_at),
+        version: row.version,
+        stall: stall.map(|StoredStall { code, message, .. }| WorkflowStall { code, message }),
+        compensating: row.compensating,
         error: row.error,
     }
 }
@@ -276,6 +312,8 @@ fn to_step(row: &[u8]) -> WorkflowStep {
         finished_unix_ms: to_unix_ms(row.finished_at),
         wake_unix_ms: to_unix_ms(row.wake_at),
         timed_out: row.timed_out,
+        skipped: row.skipped,
+        stalled: row.stall.is_some() && row.status == WorkflowStatus::Retrying && row.wake_at.is_none(),
         error: row.error,
     }
 }

@@ -1,0 +1,118 @@
+//! `shardloom sdk`: manages a project's copy of the SDK.
+
+mod files;
+mod plan;
+mod record;
+
+use std::path::{Path, PathBuf};
+
+use anyhow::ensure;
+use clap::{Args, Subcommand};
+use serde_json::json;
+
+pub(super) use self::files::{PROGRAM_FILE, files};
+use self::plan::UpdatePlan;
+pub(super) use self::record::{RECORD_FILE, SdkRecord};
+use crate::global::Global;
+use crate::output;
+use crate::project::Project;
+use crate::shell::quote;
+
+/// Manage a project's copy of the SDK.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom sdk update")]
+pub struct Sdk {
+    #[command(subcommand)]
+    action: SdkAction,
+}
+
+#[derive(Subcommand)]
+enum SdkAction {
+    Update(Update),
+}
+
+/// Update a project's SDK to that of this binary.
+///
+/// The command changes only the SDK, the client library and the WIT files. It changes nothing if it would have
+/// to replace a file that you have edited. The previous files are saved in `.shardloom/sdk-backup-N`.
+#[derive(Args)]
+#[command(after_help = "Examples:
+  shardloom sdk update
+  shardloom sdk update orders --dry-run")]
+struct Update {
+    /// Project directory.
+    #[arg(default_value = ".")]
+    directory: PathBuf,
+    /// Show the changes without making them.
+    #[arg(long)]
+    dry_run: bool,
+    /// Also replace edited files, and the SDK of a later release.
+    #[arg(long)]
+    force: bool,
+}
+
+impl Sdk {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+        let SdkAction::Update(Update { directory, dry_run, force }) = self.action;
+        let mut plan = UpdatePlan::new(&directory, &Project::open(&directory)?)?;
+        if force {
+            plan.conflicts.append(&mut plan.kept);
+        } else {
+            check_nothing_is_lost(&plan)?;
+        }
+        let backup = if dry_run { None } else { plan.apply(&directory)? };
+        global.output().print(&json!({ "files": plan, "backup": backup }), || {
+            format_result(&plan, backup.as_deref(), dry_run)
+        })
+    }
+}
+
+fn check_nothing_is_lost(plan: &UpdatePlan) -> anyhow::Result<()> {
+    ensure!(
+        !plan.record.is_newer(),
+        "the project has the SDK of {}, which is newer than this binary; pass --force to go back",
+        plan.record.version
+    );
+    ensure!(
+        plan.conflicts.is_empty(),
+        "nothing was changed, because these files of the SDK were edited:\n  {}\n\
+         Pass --force to replace them. Your versions are then saved in .shardloom",
+        plan.conflicts.join("\n  ")
+    );
+    Ok(())
+}
+
+fn format_result(plan: &UpdatePlan, backup: Option<&Path>, is_dry_run: bool) -> String {
+    let mut lines: Vec<String> =
+        plan.kept.iter().map(|path| format!("keeping your edits of {path}")).collect();
+    lines.extend(plan.conflicts.iter().map(|path| format!("replacing your edits of {path}")));
+    let (added, replaced, removed) =
+        (plan.added.len(), plan.updated.len() + plan.conflicts.len(), plan.removed.len());
+    let counts = format!("{added} file(s) added, {replaced} replaced and {removed} removed");
+    if plan.is_empty() {
+        lines.push("the SDK is up to date".to_owned());
+    } else if is_dry_run {
+        lines.push(format!("dry run: {counts}"));
+    } else {
+        lines.push(format!("updated the SDK to {}: {counts}", env!("CARGO_PKG_VERSION")));
+        lines.extend(backup.map(|path| format!("the previous files are in {}", path.display())));
+        let has_new_packages =
+            plan.updated.iter().chain(&plan.conflicts).any(|path| path.ends_with("package.json"));
+        let install = if has_new_packages { "`npm install` and " } else { "" };
+        lines.push(format!("run {install}your tests, and then deploy"));
+    }
+    lines.join("\n")
+}
+
+/// Prints a note if the project's copy of the SDK is older than this binary's.
+pub(super) fn note_if_outdated(directory: &Path, project: &Project) {
+    if UpdatePlan::new(directory, project)
+        .is_ok_and(|plan| !plan.updated.is_empty() && !plan.record.is_newer())
+    {
+        let directory = quote(&directory.display().to_string());
+        output::print_stderr(format!(
+            "note: the project's SDK is older than this binary's; run `shardloom sdk update {directory}`"
+        ));
+    }
+}
