@@ -141,7 +141,7 @@ static inline bool sl_open_text(sl_text name, sl_bucket *bucket, sl_response *re
   return true;
 }
 
-// Opens a part of the state, by its name; to be given back with `sl_close`. It is the whole shard's, and a shard has many keys:
+// Opens a part of the state, by its name; to be given back with `sl_close`. In shard scope, all keys of the shard share it:
 // what belongs to one of them is in `sl_open_of`.
 static inline bool sl_open(const char *name, sl_bucket *bucket, sl_response *response) {
   return sl_open_text((sl_text){sl_c(name).ptr, strlen(name)}, bucket, response);

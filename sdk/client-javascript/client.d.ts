@@ -208,3 +208,11 @@ export class Client {
   /** Opens a WebSocket to an HTTP component. `path` is the percent-encoded part of the URL after `/w/NAME`. */
   connectPath(workload: string, path?: string, options?: ConnectOptions): Socket;
 }
+
+/** Joins the parts of a handler's `TextStream`. A gap is filled when the stream repeats its text. */
+export class TextAssembler {
+  /** The text up to the first gap. It starts again when the handler's call does. */
+  readonly text: string;
+  /** Adds a part, and returns `text`. */
+  add(part: { attempt: string; offset: number; text: string }): string;
+}

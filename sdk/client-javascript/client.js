@@ -215,3 +215,5 @@ async function exchange(url, request, { deadline, hasTimeout, hung }) {
 function number(text) {
   return text !== null && /^[0-9]+$/.test(text) ? Number(text) : undefined;
 }
+
+export { TextAssembler } from "./text-assembler.js";

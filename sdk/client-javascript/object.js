@@ -63,6 +63,9 @@ function remoteMethod(target, name, options) {
   }
   /** @param {unknown[]} values */
   async function call(...values) {
+    if (name === "signal" && values.length === 2 && values[1] === undefined && (await mayBeWorkflow(target, options))) {
+      throw new TypeError(`the value of the signal ${JSON.stringify(values[0])} is undefined: pass a value or null, or omit it to send true`);
+    }
     const idempotencyKey = options.idempotencyKey ?? randomKey();
     const reply = await target.call(name, encodeArguments(name, values), { ...options, idempotencyKey });
     try {
@@ -82,6 +85,20 @@ function remoteMethod(target, name, options) {
       return new Subscription(target.client.follow(target.workload, target.key, name, { ...options, params }));
     },
   });
+}
+
+/**
+ * Returns false if the object is known not to be a workflow, whose `signal` would take an undefined value as true.
+ * @param {Target} target
+ * @param {MethodOptions} options
+ */
+async function mayBeWorkflow({ client, workload, key }, { headers, signal }) {
+  try {
+    const status = (await client.ask(workload, key, "status", { headers, signal })).json();
+    return status === null || "steps" in Object(status);
+  } catch (error) {
+    return Object(error).code !== "invalid";
+  }
 }
 
 /**

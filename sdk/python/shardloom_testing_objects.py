@@ -68,6 +68,8 @@ class Objects:
     """The deployed class of one test, with its resident instances and open sockets."""
 
     _dispatcher: Dispatcher
+    #: A node may replay a resident workflow at any time. Only the SDK's own tests turn this off.
+    replays_workflows = True
 
     def __init__(self, world: World) -> None:
         self._world = world
@@ -153,7 +155,9 @@ class Objects:
 
     def _dispatch(self, request: GuestRequest) -> GuestReply:
         """Also runs timers and messages. Queries ignore the resident header."""
-        if self._dispatcher.definition.settings.get("resident"):
+        definition = self._dispatcher.definition
+        must_replay = self.replays_workflows and "$turn" in definition.methods
+        if definition.settings.get("resident") and not must_replay:
             headers = [*request.headers, (RESIDENT_HEADER, "true")]
             request = GuestRequest(request.key, request.method, headers, request.body)
         return self._dispatcher(request)

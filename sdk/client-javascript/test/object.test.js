@@ -53,6 +53,13 @@ test("an argument that is not JSON is rejected before sending", async () => {
   assert.deepEqual(server.calls, []);
 });
 
+test("an undefined signal value is rejected only for a workflow", async () => {
+  const [workflow, other] = [await node([json({ steps: [] })]), await node([json("green")])];
+  await assert.rejects(roomAt([workflow]).signal("approved", undefined), /"approved" is undefined/);
+  await roomAt([other]).signal("left", undefined);
+  assert.deepEqual([workflow, other].map(({ calls }) => calls.some(({ url }) => url.endsWith("=signal"))), [false, true]);
+});
+
 test("awaiting, serializing and printing the proxy send nothing", async () => {
   const server = await node([json(1)]);
   const room = roomAt([server]);

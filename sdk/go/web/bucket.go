@@ -11,7 +11,8 @@ import (
 
 // Bucket is a part of the state, by its name: values under keys of text.
 //
-// A bucket is the whole shard's, and a shard has many keys: so have the request's key in the name, as in Bucket("cart/" + owner).
+// In object scope, each key has its own buckets. In shard scope, all keys of a shard share them,
+// so put the request's key in the name, as in Bucket("cart/" + owner).
 type Bucket string
 
 // Get reads a value; nil where the key has none.

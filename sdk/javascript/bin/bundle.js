@@ -7,7 +7,7 @@ import { fileURLToPath } from "node:url";
 
 import { build } from "esbuild";
 
-import { featuresFor } from "./class-features.js";
+import { BACKGROUND, featuresFor } from "./class-features.js";
 import { tolerant } from "./class-settings.js";
 import { MARKS, globalsUsedBy, modulesFor } from "./globals.js";
 import { instrument } from "./instrument.js";
@@ -84,7 +84,7 @@ export async function survey(handler, minify) {
   const uses = (path) => plain.used.includes(join(SDK, path));
   // `fetch` imports the types of wasi:http too. A handler that imports them itself is an HTTP component.
   const isHttp = uses("src/wasi-http.js") || (plain.imports.includes(HTTP) && !uses("src/wasi-message.js"));
-  const isAsync = isHttp || plain.imports.includes(CLOCK) || ASYNCHRONOUS.test(code);
+  const isAsync = isHttp || plain.imports.includes(CLOCK) || ASYNCHRONOUS.test(code) || BACKGROUND.test(code);
   const exported = isHttp ? "wasi:http/handler@0.3.0" : `shardloom:shard/${isAsync ? "async-handler" : "handler"}@0.1.0`;
   const [named, notes] = [new Named(), new Set()];
   for (const path of plain.used.filter((path) => !path.startsWith(join(SDK, "src", sep)) && !POLYFILLS.test(path) && !NODE_POLYFILLS.test(path))) {

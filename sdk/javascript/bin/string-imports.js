@@ -10,6 +10,7 @@ const BATCH = ["getMany", "setMany", "deleteMany"];
 export const STRING_IMPORTS = {
   "shardloom:shard/binary-feed@0.1.0": ["publish", "hint"],
   "shardloom:shard/calendar@0.1.0": ["repeat"],
+  "shardloom:shard/ephemeral-frames@0.1.0": ["send", "broadcast"],
   "shardloom:shard/expiry@0.1.0": ["set"],
   "shardloom:shard/feed@0.1.0": ["publish", "hint", "recheck"],
   "shardloom:shard/messages@0.1.0": ["send"],

@@ -1,4 +1,4 @@
-// The shard's state of this workload, as wasi:keyvalue has it: buckets of values under keys of text.
+// The object's state (the shard's, in shard scope), as wasi:keyvalue has it: buckets of values under keys of text.
 
 import { increment } from "wasi:keyvalue/atomics@0.2.0-draft2";
 import { open } from "wasi:keyvalue/store@0.2.0-draft2";
@@ -12,7 +12,7 @@ import { decode, encode } from "./utf8.js";
 import { Expiry, wordsOf } from "./write.js";
 
 /**
- * A part of the state, by its name. It is the whole shard's, so the name should have the request's key in it. It is opened when it is first
+ * A part of the state, by its name. In shard scope, all keys of a shard share it. It is opened when it is first
  * used, so it may be named outside of functions, too: there is no state while the component is built.
  *
  * What the host does not do is thrown as an HttpError of status 500, with the host's words.

@@ -5,7 +5,7 @@
 
 import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
 
-import { context } from "./context.js";
+import { context, owningCall } from "./context.js";
 import { endBy } from "./mistake.js";
 import { reportUnhandled, unhandled } from "./rejections.js";
 
@@ -17,6 +17,9 @@ const SPIN_TICKS = 64;
 
 /** Microtasks without a change of context after which housekeeping has finished. The engine's own steps take at most 3. */
 const QUIET_TICKS = 8;
+
+/** Microtasks without a continuation after which code counts as idle. A `catch` that only passes a value on takes one. */
+const IDLE_TICKS = 16;
 
 const STALLED =
   "the call can never finish: it awaits a promise, but no timeout or request is pending that could settle it. " +
@@ -52,6 +55,25 @@ export function runHousekeeping() {
   }));
 }
 
+/**
+ * Resolves once the pending continuations have run. It is much cheaper than a wait, and lets no host operation complete.
+ *
+ * @returns {Promise<void>}
+ */
+export function whenIdle() {
+  if (context.whenIdle !== undefined) return context.whenIdle();
+  let [ticks, seen] = [0, context.resumptions];
+  return new Promise((resolve) => {
+    const spin = () => {
+      ticks = context.resumptions === seen ? ticks + 1 : 0;
+      seen = context.resumptions;
+      if (ticks < IDLE_TICKS) enqueue(spin);
+      else resolve();
+    };
+    enqueue(spin);
+  });
+}
+
 /** Starts a call, and makes it the context of the running code. */
 export function beginCall() {
   latest = new Call();
@@ -61,7 +83,7 @@ export function beginCall() {
 
 /** Returns the call that the running code belongs to. Continuations of top-level code belong to the latest call. */
 export function currentCall() {
-  return context.current.call ?? latest;
+  return owningCall() ?? latest;
 }
 
 /**
@@ -76,8 +98,25 @@ export function startWait(nanoseconds) {
   return wait;
 }
 
+/** Calls of one resident object, each of which continues the code that the earlier ones have left suspended. */
+export class CallSeries {
+  /** @type {Call | undefined} */
+  latest;
+
+  /** Adds the running call, and returns it. */
+  join() {
+    const call = /** @type {Call} */ (currentCall());
+    call.series = this;
+    return (this.latest = call);
+  }
+}
+
 export class Call {
   hasEnded = false;
+  /** @type {CallSeries | undefined} */
+  series;
+  /** @type {string | undefined} The host of a request that had no response when the call ended. */
+  cancelledRequest;
   /** @type {((subject: string) => void) | undefined} Runs before each `fetch` and SQL statement, and throws to forbid it. */
   guard;
   /** @type {import("./sql/transaction.js").Savepoint[] | undefined} The open SQL savepoints. */

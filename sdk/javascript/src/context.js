@@ -4,6 +4,7 @@
  * @typedef {object} Frame
  * @property {import("./call.js").Call} [call] Undefined in top-level code, and in a synchronous component.
  * @property {ReadonlyMap<object, unknown> | undefined} [stores] The store of each `AsyncLocalStorage`.
+ * @property {boolean} [isInStep] True in code that the body of a workflow step has started.
  * @property {import("./sql/transaction.js").Savepoint} [savepoint] The innermost SQL transaction around the running code.
  */
 
@@ -12,8 +13,15 @@
  * restores it in a component, and `testing/guest.js` in tests. Replace a frame instead of modifying it.
  *
  * `isHousekeeping` is true while timeouts that have outlived their call run. `housekeeping.js` sets `runOverdue`, so
- * that it is bundled only with `setTimeout`.
+ * that it is bundled only with `setTimeout`. `resumptions` counts the continuations that have run. Tests set `whenIdle`,
+ * because Node.js does not count them.
  *
- * @type {{ current: Frame, isHousekeeping: boolean, runOverdue?: () => boolean }}
+ * @type {{ current: Frame, isHousekeeping: boolean, resumptions: number, runOverdue?: () => boolean, whenIdle?: () => Promise<void> }}
  */
-export const context = { current: {}, isHousekeeping: false };
+export const context = { current: {}, isHousekeeping: false, resumptions: 0 };
+
+/** Returns the call of the running code. The code of a call in a series has joined the latest call of that series. */
+export function owningCall() {
+  const { call } = context.current;
+  return call?.series?.latest ?? call;
+}

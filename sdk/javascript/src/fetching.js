@@ -54,7 +54,8 @@ async function fetched(call, input, init, stack) {
       headers.delete("content-length");
       if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.set("content-length", content.length);
     }
-    const answer = await queue.request(signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf));
+    const release = call.defer(() => void (call.cancelledRequest ??= url.host));
+    const answer = await queue.request(signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf)).finally(release);
     const location = answer.headers.find(([name]) => name === "location")?.[1];
     if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") {
       return asFetched(responseOf(answer, queue, method, signal, errorOf), url.href, redirects > 0);

@@ -156,7 +156,7 @@ export interface Bucket {
 /**
  * A bucket by its name, of at most 255 bytes; any name has one. It is opened when it is first used.
  *
- * A bucket is the whole shard's, and a shard has many keys: put the request's key into the name, or each caller sees the rows of others.
+ * In shard scope, all keys of a shard share a bucket: put the request's key into the name, or each caller sees the rows of others.
  */
 export function bucket(name: string): Bucket;
 

@@ -117,7 +117,7 @@ export type Range =
   | { start?: Bytes; end?: Bytes; limit?: number; reverse?: boolean; prefix?: never };
 
 /**
- * The shard's state of this workload, ordered by the bytes of its keys. A call is one transaction. A write over a bound
+ * The object's state (the shard's, in shard scope), ordered by the bytes of its keys. A call is one transaction. A write over a bound
  * throws Invalid; one for which the shard has no room throws Failed.
  */
 export const state: {

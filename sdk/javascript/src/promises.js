@@ -29,6 +29,7 @@ const HOOKS = {
    */
   resume(frame, value) {
     context.current = frame;
+    context.resumptions++;
     return value;
   },
 
@@ -40,6 +41,7 @@ const HOOKS = {
    */
   caught(frame, reason) {
     context.current = frame;
+    context.resumptions++;
     unhandled.delete(reason);
     return reason;
   },
@@ -79,6 +81,7 @@ function onRejection(reason) {
  */
 function react(frame, callback, argument) {
   context.current = frame;
+  context.resumptions++;
   try {
     return HOOKS.returned(callback(argument));
   } catch (error) {
@@ -121,6 +124,7 @@ globalThis.queueMicrotask = function queueMicrotask(callback) {
   const frame = context.current;
   enqueue(() => {
     context.current = frame;
+    context.resumptions++;
     try {
       callback();
     } catch (error) {

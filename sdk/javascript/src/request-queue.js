@@ -16,6 +16,8 @@ export class RequestQueue {
   #operations = 0;
   /** @type {Set<() => void>} */
   #waiting = new Set();
+  /** @type {(() => void) | undefined} */
+  #onEmpty;
 
   /** @param {Call} call */
   constructor(call) {
@@ -27,6 +29,11 @@ export class RequestQueue {
     const queue = queues.get(call) ?? new RequestQueue(call);
     queues.set(call, queue);
     return queue;
+  }
+
+  /** @returns {Promise<void> | undefined} Resolves when no operation is left. Undefined if there is none now. */
+  whenEmpty() {
+    return this.#operations === 0 ? undefined : new Promise((resolve) => (this.#onEmpty = resolve));
   }
 
   /**
@@ -63,6 +70,7 @@ export class RequestQueue {
         this.#waiting.delete(next);
         next();
       }
+      if (this.#operations === 0) this.#onEmpty?.();
     }
   }
 }

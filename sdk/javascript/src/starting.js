@@ -1,7 +1,7 @@
 // Code outside of functions. It runs while the component is built, and what it leaves in memory is in every instance. So it has no
 // call, and no deployment. Where it reads a setting, the build has it run at the start of each instance instead.
 
-import { context } from "./context.js";
+import { context, owningCall } from "./context.js";
 
 /** The marker that the build looks for in an error. JSON with `deferral` and `notes` follows it. */
 export const FOUND = "shardloom-found:";
@@ -35,7 +35,7 @@ export function isStarting() {
 /** Refuses what only a call has. */
 export function expectCall(what) {
   if (starting !== undefined) throw new Error(`${what} only during a call: move this line into a handler function`);
-  if (context.current.call?.hasEnded) throw new Error(`${what} only during a call, and the call that started this code has ended: await it before returning`);
+  if (owningCall()?.hasEnded) throw new Error(`${what} only during a call, and the call that started this code has ended: await it before returning`);
   if (context.isHousekeeping && context.current.call === undefined) throw new Error(`${what} only during a call, not in a timeout of top-level code: use a timer`);
 }
 

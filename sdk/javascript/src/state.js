@@ -1,4 +1,4 @@
-// The shard's state of this workload: bytes under bytes, ordered by key. Text stands for its UTF-8.
+// The object's state (the shard's, in shard scope): bytes under bytes, ordered by key. Text stands for its UTF-8.
 
 import * as store from "shardloom:shard/store@0.1.0";
 

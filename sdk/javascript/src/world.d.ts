@@ -3,7 +3,7 @@
 // Error that is thrown. `wit/` in the root of the repository is the source, and has the words on each function. Most guests
 // need `index.d.ts` or `http.d.ts` only.
 
-/** The state of this workload on this shard, ordered by the bytes of its keys. A call is one transaction. */
+/** The object's state (the shard's, in shard scope), ordered by the bytes of its keys. A call is one transaction. */
 declare module "shardloom:shard/store@0.1.0" {
   /** The payload of what `set` and `delete` throw where a write was not taken. */
   export type StoreError = { tag: "too-large"; val: string } | { tag: "quota-exceeded" } | { tag: "closed" };
@@ -138,6 +138,14 @@ declare module "shardloom:shard/sockets@0.1.0" {
   export function attachment(id: string): Uint8Array | null;
   /** Lists at most `limit` sockets, up to 1,000, in ID order. */
   export function list(after: string | null, limit: number): Socket[];
+}
+
+/** Sends frames immediately, without storing them. */
+declare module "shardloom:shard/ephemeral-frames@0.1.0" {
+  import type { Frame } from "shardloom:shard/sockets@0.1.0";
+
+  export function send(id: string, frame: Frame): void;
+  export function broadcast(frame: Frame, except: string[]): void;
 }
 
 /** Controls the current call's transaction. */

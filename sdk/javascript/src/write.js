@@ -1,6 +1,7 @@
 // Writes: how long a value stays, and what a handler hears of a write that the host does not take.
 
 import { Failed, Invalid } from "./failure.js";
+import { fromHost } from "./host-errors.js";
 import { expectCall } from "./starting.js";
 
 /** The host's errors that have no words of their own. */
@@ -32,12 +33,12 @@ export function written(write, what = "state, timers and messages can be written
   } catch (error) {
     switch (error?.payload?.tag) {
       case "too-large":
-        throw new Invalid(wordsOf(error.payload));
+        throw fromHost(new Invalid(wordsOf(error.payload)));
       case "invalid":
       case "refused":
       case "quota-exceeded":
       case "closed":
-        throw new Failed(wordsOf(error.payload));
+        throw fromHost(new Failed(wordsOf(error.payload)));
       default:
         throw error;
     }

@@ -11,7 +11,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { world } from "../testing/world.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
-const GUIDES = ["handlers", "state", "sql", "timers", "messages", "queries", "feeds", "websockets", "requests", "auth", "erasing", "http", "testing", "workflows"];
+const GUIDES = ["handlers", "state", "sql", "timers", "messages", "queries", "feeds", "websockets", "requests", "auth", "erasing", "http", "testing", "workflows", "background"];
 const PAGES = ["README", "docs/start/tutorial", "docs/concepts/objects", ...GUIDES.map((name) => `docs/guides/${name}`)];
 const project = mkdtempSync(join(tmpdir(), "shardloom-"));
 
@@ -148,7 +148,7 @@ test("a trip releases its hotel if the flight is sold out", async () => {
   const trip = await object("workflows-2", "t1");
   await trip.start();
   await world.advance(0);
-  assert.deepEqual((await trip.status()).steps.map(({ status }) => status), ["completed", "failed", "completed"]);
+  assert.deepEqual((await trip.status()).steps.map(({ status }) => status), ["completed", "completed", "failed"]);
 });
 
 test("an aborted order is cancelled and marked in one call", async () => {
@@ -156,6 +156,23 @@ test("an aborted order is cancelled and marked in one call", async () => {
   await order.start("tea");
   await order.abort();
   assert.deepEqual([(await order.status()).status, order.$state()["needs refund"]], ["cancelled", true]);
+});
+
+test("the writer streams its answer, and then sends all of it", async () => {
+  world.answers("https://model.example.com/complete", { body: ["Good ", "morning"], delay: 100 });
+  const socket = await (await object("background-0", "ada")).$connect();
+  await socket.send(JSON.stringify({ ask: "Hello" }));
+  await world.advance(0);
+  const texts = socket.received().map((json) => JSON.parse(json)).map(({ part, answer }) => answer ?? part.text);
+  assert.deepEqual(texts, ["", "Good ", "morning", "Good morning"]);
+});
+
+test("a note is saved after the last keystroke", async () => {
+  const note = await object("background-1", "ada");
+  for (const key of "hi") await note.type(key);
+  assert.deepEqual(note.$state(), {});
+  await world.advance("3s");
+  assert.deepEqual(note.$state(), { text: "hi" });
 });
 
 test("only its owner can change a profile", async () => {

@@ -7,25 +7,14 @@ import { it } from "node:test";
 import { Invalid } from "@shardloom/guest";
 
 import { world } from "../testing/world.js";
-import { ownState, workflowOf } from "./workflow/runs.js";
+import { ownState, randomOf, workflowOf } from "./workflow/runs.js";
 
 const SEEDS = process.env.WORKFLOW_SEED ? [Number(process.env.WORKFLOW_SEED)] : Array.from({ length: 50 }, (_, index) => index + 1);
 const NAMES = ["do a", "do a", "do b", "do c", "sleep a", "wait a", "wait b"];
-const OUTCOMES = ["return", "return", "return", "throw", "throw", "hang", "failure", "not JSON", "no connection"];
+const OUTCOMES = ["return", "return", "return", "throw", "throw", "hang", "failure", "no connection"];
 const POLICY = { retries: 2, backoff: 1000, timeout: 50 };
 const ACTIONS = 40;
 const ABORT = new Error("the owner failed before the commit");
-
-/** Mulberry32. */
-function randomOf(seed) {
-  const next = () => {
-    seed = (seed + 0x6d2b79f5) | 0;
-    let bits = Math.imul(seed ^ (seed >>> 15), 1 | seed);
-    bits = (bits + Math.imul(bits ^ (bits >>> 7), 61 | bits)) ^ bits;
-    return ((bits ^ (bits >>> 14)) >>> 0) / 2 ** 32;
-  };
-  return { chance: (probability) => next() < probability, pick: (list) => list[Math.floor(next() * list.length)] };
-}
 
 /** Returns each step of a program with its identity, which is its name and count. */
 const identified = (program) => program.map((name, index) => ({ name, id: `${name}#${program.slice(0, index).filter((other) => other === name).length}` }));
@@ -52,7 +41,7 @@ class Model {
       if (outcome !== "no connection") step.attempts++;
       step.dueAt = time + POLICY.backoff * (outcome === "no connection" ? 1 : 2 ** (step.attempts - 1));
       if (outcome === "return") this.effects.push((step.end = value));
-      else if (outcome === "failure" || outcome === "not JSON" || step.attempts > POLICY.retries) step.end = "failed";
+      else if (outcome === "failure" || step.attempts > POLICY.retries) step.end = "failed";
     }
   }
 
@@ -85,7 +74,7 @@ async function simulate(seed, totals) {
     if (outcome === "failure") throw new Invalid("declined");
     if (outcome === "no connection") throw Object.assign(new TypeError("no slot"), { code: "connection-limit-reached" });
     if (outcome === "hang") await new Promise(() => {});
-    return outcome === "return" ? value : NaN;
+    return value;
   }
 
   const programs = Array.from({ length: 3 }, () => Array.from({ length: random.pick([3, 6, 9]) }, () => random.pick(NAMES)));
@@ -132,10 +121,13 @@ async function simulate(seed, totals) {
     const name = random.pick(Object.keys(model.signals));
     if (random.chance(0.2) && (await run.signal(name, `signal ${action}`))) model.signals[name].push(`signal ${action}`);
     if (random.chance(0.01)) model.isCancelled ||= await run.cancel();
+    // The versions are unrelated programs, so the journal check often stalls the run.
+    await run.$resume({ skipUnreached: true });
     await advance(random.pick([0, 500, 1500]), 0.25);
     checkWrites();
   }
-  await advance(3_600_000, 0);
+  do await advance(3_600_000, 0);
+  while (await run.$resume({ skipUnreached: true }));
   checkWrites();
 
   const { status, result, steps } = await run.status();

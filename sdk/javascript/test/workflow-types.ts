@@ -42,7 +42,8 @@ export class Tree extends Workflow {
   async run(step: Step<{ sum: number; go: boolean }>, depth: number, parent?: string) {
     await step.do("spawn", () => void this.send(`${this.key}/0`).start(depth - 1, this.key));
     const sum = await step.waitFor("sum");
-    return { sum, isSent: await step.do("report", () => parent !== undefined && this.send(parent).signal("sum", sum)) };
+    await step.do("report", () => parent !== undefined && this.send(parent).signal("sum", sum));
+    return { sum };
   }
 
   ownMethods(): number | undefined {
@@ -83,6 +84,8 @@ export async function use(order: TestObject<Order>, untyped: TestObject<Untyped>
   await order.start();
   // @ts-expect-error There is no such signal.
   await order.signal("aproved");
+  // @ts-expect-error An explicit undefined is not the default.
+  await order.signal("approved", undefined);
   // @ts-expect-error This signal needs a value.
   await order.signal("address");
   // @ts-expect-error The value has another type.
@@ -90,4 +93,35 @@ export async function use(order: TestObject<Order>, untyped: TestObject<Untyped>
   // @ts-expect-error Only the library calls `run`.
   void order.run;
   return (await order.status())?.result?.city;
+}
+
+export class Stock extends Durable {
+  reserve(count: number) {
+    return { left: count };
+  }
+
+  private remind(id: string) {
+    return id;
+  }
+
+  async forward() {
+    this.timer("due", "1h").remind("a");
+    // @ts-expect-error A message has no result.
+    void (await this.send("other").reserve(1)).left;
+    // @ts-expect-error Neither has a timer.
+    void this.timer("due", "1h").reserve(1).left;
+  }
+}
+
+export async function steps<T>(step: Step, generic: () => Promise<T>): Promise<[T, number, { a: string[] }]> {
+  step.compensate("undo", { retries: 1 }, () => step.patched("a"));
+  // @ts-expect-error A date does not come back as one.
+  await step.do("date", () => new Date());
+  // @ts-expect-error Neither does a nested map.
+  await step.do("map", {}, async () => ({ list: [new Map()] }));
+  // @ts-expect-error The argument has another type.
+  await step.call<Stock>("reserve", "stock", "tea").reserve("1");
+  await step.do("any", () => JSON.parse("1"));
+  await step.do("never", () => Promise.reject(new Error("down")));
+  return [await step.do("generic", generic), (await step.call<Stock>("reserve", "stock", "tea").reserve(1)).left, await step.do("plain", () => ({ a: ["b"] }))];
 }

@@ -9,13 +9,12 @@ import { StepError, Workflow } from "@shardloom/guest/workflow";
 import { define } from "../src/class/definition.js";
 import { ask } from "../testing/pipe.js";
 import { world } from "../testing/world.js";
-import { ownState, started, workflowOf } from "./workflow/runs.js";
+import { assertStalled, outline, ownState, started, workflowOf } from "./workflow/runs.js";
 
 const API = "https://api.example.com/";
 
 beforeEach(() => world.reset());
 
-const outline = async (run) => (await run.status()).steps.map(({ name, status }) => `${name} ${status}`);
 const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 const schemaOf = (type) => ({ "~standard": { version: 1, validate: (value) => (typeof value === type ? { value } : { issues: [{ message: `expected a ${type}` }] }) } });
 
@@ -47,11 +46,11 @@ describe("a run", () => {
     await world.advance("1m");
     const [{ id }, later] = [await run.status(), start + 60_000];
     assert.deepEqual(run.$state(), {
-      "$workflow/run": { id, status: "waiting", startedAt: start, updatedAt: later, stepIndex: 2 },
+      "$workflow/run": { id, status: "waiting", startedAt: start, updatedAt: later, stepIndex: 2, completions: 2, version: 1 },
       "$workflow/input": [1, 2],
-      "$workflow/step/0000": { name: "add", count: 0, kind: "do", status: "completed", attempts: 1, startedAt: start, finishedAt: start },
+      "$workflow/step/0000": { name: "add", count: 0, kind: "do", status: "completed", attempts: 1, startedAt: start, finishedAt: start, order: 0 },
       "$workflow/output/0000": 3,
-      "$workflow/step/0001": { name: "pause", count: 0, kind: "sleep", status: "completed", attempts: 0, startedAt: start, finishedAt: later },
+      "$workflow/step/0001": { name: "pause", count: 0, kind: "sleep", status: "completed", attempts: 0, startedAt: start, finishedAt: later, order: 1 },
       "$workflow/step/0002": { name: "go", count: 0, kind: "wait", status: "waiting", attempts: 0, startedAt: later, wakeAt: later + 3_600_000 },
       "$workflow/signal/other/000000": { a: 1 },
       "$workflow/signals": { received: 1, taken: 0 },
@@ -60,7 +59,7 @@ describe("a run", () => {
     await run.signal("go");
     await world.advance(0);
     const { steps, ...summary } = await run.status();
-    assert.deepEqual(summary, { id, status: "completed", startedAt: start, updatedAt: later, result: [3, true] });
+    assert.deepEqual(summary, { id, status: "completed", startedAt: start, updatedAt: later, result: [3, true], version: 1 });
     assert.deepEqual(steps.map(({ index }) => index), [0, 1, 2]);
     assert.deepEqual(world.timers("k"), []);
     assert.deepEqual(Object.keys(run.$state()).filter((key) => key.includes("signal")), []);
@@ -133,11 +132,11 @@ describe("a run", () => {
     assert.equal((await run.status()).error, `RangeError: ${"x".repeat(1987)}\ufffd`);
   });
 
-  it("fails at its 1,001st step", async () => {
+  it("stalls at its 1,001st step", async () => {
     const run = await started(async (step) => {
       for (;;) await step.sleep("again", 0);
     });
-    await assertFailed(run, /exceeds the limit of 1000 steps/);
+    await assertStalled(run, "mistake", /exceeds the limit of 1000 steps/);
     assert.equal((await run.status()).steps.length, 1000);
   });
 
@@ -244,11 +243,11 @@ describe("a failed attempt", () => {
       const run = await started(function (step) {
         return step.do("bad", () => (this.state.set("a", 1), result));
       });
-      await assertFailed(run, pattern);
+      await assertStalled(run, "mistake", pattern);
       assert.deepEqual(ownState(run), {});
     }
     world.reset();
-    await assertFailed(await started(() => new Map()), /the result of run must be JSON/);
+    await assertStalled(await started(() => new Map()), "mistake", /the result of run must be JSON/);
   });
 
   it("times out, and its request is abandoned", async () => {
@@ -322,23 +321,21 @@ describe("misuse", () => {
     "step.key": (_, step) => step.key,
   };
   for (const [name, use] of Object.entries(USES)) {
-    it(`of ${name} outside a step fails the run`, async () => {
+    it(`of ${name} outside a step stalls the run`, async () => {
       const run = await started(async function (step) {
         await step.do("first", () => 1);
         use(this, step);
       });
-      await assertFailed(run, /only inside the body of step.do/);
+      await assertStalled(run, "mistake", /only inside the body of step.do/);
     });
   }
 
   const CONCURRENT = {
-    "Promise.race": (step, body) => Promise.race([step.do("a", body), step.sleep("b", 1)]),
-    "Promise.all": (step, body) => Promise.all(["a", "b"].map(async (name) => step.do(name, body))),
     "a nested step": (step, body) => step.do("a", () => (body(), step.do("b", body))),
     "a missing await": async (step, body) => (step.do("a", body), await step.do("b", body)),
   };
   for (const [name, use] of Object.entries(CONCURRENT)) {
-    it(`of ${name} fails the run even if it is caught (review case 12)`, async () => {
+    it(`of ${name} stalls the run even if it is caught (review case 12)`, async () => {
       const run = await started(async function (step) {
         try {
           await use(step, () => this.state.set("a", 1));
@@ -346,13 +343,15 @@ describe("misuse", () => {
           return "caught";
         }
       });
-      await assertFailed(run, /"b"\) started before step.do\("a"\) had finished/);
+      await assertStalled(run, "mistake", /"b"\) started .* step.do\("a"\)/);
       assert.deepEqual(ownState(run), {});
     });
   }
 
   for (const [use, pattern] of [
-    [(step) => void step.do("a", () => 1), /run returned before step.do\("a"\) had finished/],
+    [(step) => void step.do("a", () => 1), /run returned without awaiting step.do\("a"\)/],
+    [(step) => ["b"].forEach(async (name) => await step.do(name, () => 1)), /run returned without awaiting step.do\("b"\)/],
+    [(step) => step.call("a", "stock", "tea"), /has no method to call/],
     [(step) => step.do(() => 1), /first argument must be the step's name/],
     [(step) => step.do("a", Promise.resolve()), /must be a function/],
     [(step) => step.do("a", { retry: 1 }, () => 1), /no option "retry"/],
@@ -366,6 +365,11 @@ describe("misuse", () => {
     [(step) => step.do("a", { timeout: "1h" }, () => 1), /between 1 ms and 14 minutes/],
     [(step) => step.sleep("5m"), /second argument of step.sleep\("5m"\) must be/],
     [(step) => step.waitFor("a", "5m"), /must be an object, such as \{ timeout/],
+  ]) {
+    it(`is explained: ${pattern.source}`, async () => assertStalled(await started(use), "mistake", pattern));
+  }
+
+  for (const [use, pattern] of [
     [function (step) { return step.do("a", { retries: 0 }, () => this.cancel()); }, /run cannot call this.cancel/],
     [function (step) { return step.do("a", { retries: 0 }, () => this.state.delete("$workflow/run")); }, /reserved/],
   ]) {
@@ -393,8 +397,8 @@ describe("misuse", () => {
     assert.throws(() => define(class Own extends Workflow { run() {} start() {} }), /Own.start hides/);
     assert.throws(() => define(class Open extends Workflow { @call run() {} }), /must not have a decorator/);
     assert.throws(() => define(workflowOf(function* () {})), /is a generator/);
-    for (const statics of [{ settings: { resident: true } }, { input: schemaOf("string") }, { signals: ["go"] }, { retention: "soon" }]) {
-      assert.throws(() => define(workflowOf(() => {}, statics)), /resident|input must|signals must|retention must/);
+    for (const statics of [{ settings: { resident: true, background: true } }, { input: schemaOf("string") }, { signals: ["go"] }, { retention: "soon" }]) {
+      assert.throws(() => define(workflowOf(() => {}, statics)), /remove background|input must|signals must|retention must/);
     }
   });
 
@@ -568,10 +572,10 @@ describe("cancel", () => {
     assert.deepEqual(define(workflowOf(() => {}, { settings: { limits: { deadline_ms: 5 } } })).settings, {
       state_scope: "object",
       read_only: ["status"],
-      host_only: ["$turn"],
+      host_only: ["$turn", "$compensate", "$reply"],
       interrupting: ["cancel"],
       timeout_ms: 900_000,
-      limits: { deadline_ms: 5, changes: 3000 },
+      limits: { deadline_ms: 5, changes: 4000 },
     });
   });
 });
@@ -590,6 +594,20 @@ describe("another version (review case 11)", () => {
     await world.advance(0);
     assert.deepEqual((await run.status()).result, [2, 3]);
     assert.deepEqual(await outline(run), ["new completed", "old completed", "new signal cancelled", "old signal completed"]);
+  });
+
+  it("leaves a loop whose condition reads the clock", async () => {
+    const run = await started(async (step) => {
+      const deadline = await step.do("deadline", () => Date.now() + 2500);
+      while (Date.now() < deadline) {
+        await step.do("poll", () => {});
+        await step.sleep("pause", "1s");
+      }
+      return step.do("give up", () => "late");
+    });
+    await world.advance("5s");
+    const { result, steps } = await run.status();
+    assert.deepEqual([result, steps.filter(({ skipped }) => skipped).length], ["late", 3]);
   });
 
   it("stalls on a known name of another kind, and keeps the step before it", async () => {
@@ -617,7 +635,7 @@ describe("another version (review case 11)", () => {
       };
       await (await started(version(false), {})).signal("go", "shipped");
       const broken = await deployed(workflowOf(version(true)));
-      assert.match((await world.advance("1m")).at(-1).val, /^run threw TypeError: .*city.* retry the timer$/);
+      assert.match((await world.advance("1m")).at(-1).val, /^run threw TypeError: .*city.* workflow resume`$/);
       assert.equal((await broken.status()).stalled, true);
 
       const run = await deployed(workflowOf(version(false)));
@@ -628,15 +646,8 @@ describe("another version (review case 11)", () => {
     });
   }
 
-  it("fails on a bug before the first step, or during a step that it does not await", async () => {
+  it("fails on a bug before the first step", async () => {
     await assertFailed(await started((_, order) => order.address), /^TypeError/);
-    world.reset();
-    const careless = async (step, order) => {
-      await step.do("a", () => 1);
-      void step.do("b", () => sleep(10));
-      return order.address;
-    };
-    await assertFailed(await started(careless), /^TypeError/);
   });
 
   it("that is not a workflow makes the timer a dead letter", async () => {

@@ -51,6 +51,8 @@ export class ClassHost {
   sockets = new Set();
   /** @type {Set<string>} The keys whose sockets must be authorized again. */
   rechecks = new Set();
+  /** Resident workflows replay in tests, because a node may do so at any time. The SDK's own tests turn that off. */
+  replaysWorkflows = true;
 
   /** @param {WorldInternals} world */
   constructor(world) {
@@ -88,7 +90,8 @@ export class ClassHost {
     const { underWay } = this.#world;
     const { key, method, headers } = request;
     underWay.clock.limit = waitMs;
-    if (!definition.settings.resident || underWay.isAsked || definition.settings.read_only.includes(method)) return pooled.handle(request);
+    const isResident = definition.settings.resident && !(this.replaysWorkflows && definition.isWorkflow);
+    if (!isResident || underWay.isAsked || definition.settings.read_only.includes(method)) return pooled.handle(request);
 
     const [resident, now] = [this.#residents.get(key), this.#world.now()];
     const instance = resident !== undefined && now - resident.usedAt < IDLE_MS ? resident.instance : handlerFor(definition);

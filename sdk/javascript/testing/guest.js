@@ -1,5 +1,6 @@
 // While a handler under test runs, this process has no more than a guest has.
 
+import { nextTick } from "node:process";
 import { promiseHooks } from "node:v8";
 
 import * as globals from "shardloom-test:globals";
@@ -52,6 +53,9 @@ promiseHooks.createHook({
   },
   after: () => void (context.current = suspended.pop() ?? outside),
 });
+
+// A tick that a microtask schedules runs once no microtask is left.
+context.whenIdle = () => Promise.resolve().then(() => new Promise((resolve) => nextTick(resolve)));
 
 const enqueue = queueMicrotask;
 function queueInContext(callback) {

@@ -16,6 +16,7 @@ const NAMES = {
   "shardloom:shard/feed@0.1.0": ["telling", ["publish", "hint", "recheck"]],
   "shardloom:shard/binary-feed@0.1.0": ["tellingBytes", ["publish", "hint"]],
   "shardloom:shard/sockets@0.1.0": ["sockets", ["send", "broadcast", "close", "attach", "attachment", "list"]],
+  "shardloom:shard/ephemeral-frames@0.1.0": ["ephemeralFrames", ["send", "broadcast"]],
   "shardloom:shard/transaction@0.1.0": ["transaction", ["discard"]],
   "wasi:clocks/monotonic-clock@0.3.0": ["waiting", ["waitFor"]],
   "shardloom:shard/shard-info@0.1.0": ["info", ["current"]],

@@ -1,6 +1,6 @@
 // The stub that `world.object` returns. `object-types.d.ts` documents it.
 
-import { encodeArguments, parseOptional } from "../src/class/encoding.js";
+import { checkSignal, encodeArguments, parseOptional } from "../src/class/encoding.js";
 import { headerPairs } from "../src/header-pairs.js";
 import { encode } from "../src/utf8.js";
 import { wellFormed } from "../src/well-formed.js";
@@ -38,20 +38,23 @@ function jsonOrBytes(bytes) {
  * @param {ClientOptions} options
  */
 export function testObject(world, Class, key, options) {
-  const { settings } = definitionOf(Class);
+  const { settings, isWorkflow } = definitionOf(Class);
   if (typeof key !== "string") throw new TypeError('world.object expects a class and a key, as in world.object(Room, "lobby")');
 
   /** @type {<T>(work: () => Promise<T>) => Promise<T>} The class is deployed on use, so that a stub survives `world.reset()`. */
   const inTurn = (work) =>
     world.inTurn(async () => {
       world.classes.deploy(Class);
-      const result = await work();
-      await world.classes.settle();
-      return result;
+      try {
+        return await work();
+      } finally {
+        await world.classes.settle();
+      }
     });
 
   /** @type {(method: string, values: unknown[]) => Promise<unknown>} */
   async function call(method, values) {
+    if (isWorkflow) checkSignal(method, values);
     const request = wellFormed({ key, method, headers: headersOf(options), body: encode(encodeArguments(values, method)) });
     return inTurn(async () => {
       if (settings.interrupting.includes(method)) {

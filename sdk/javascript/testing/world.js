@@ -79,6 +79,10 @@ class World {
       attachment: (id) => ask("socket-attachment", id)[0] ?? null,
       list: (after, limit) => rows(2, "sockets", after, limit).map(([id, attachment]) => ({ id: text(id), attachment })),
     };
+    this.ephemeralFrames = {
+      send: (id, { tag, val }) => void change("socket-hint", id, tag, val),
+      broadcast: ({ tag, val }, except) => void change("socket-hint", null, tag, val, ...except),
+    };
     this.asking = { ask: (workload, key, method, body) => this.answerTo(workload, key, method, body) };
     const publishing = (suffix) => ({
       publish: (topic, data) => void change(`publish${suffix}`, topic, data),

@@ -1,4 +1,4 @@
-"""The shard's state of this workload: bytes under bytes, ordered by key. Text stands for its UTF-8.
+"""The object's state (the shard's, in shard scope): bytes under bytes, ordered by key. Text stands for its UTF-8.
 
 A call is one transaction. A write over a bound raises Invalid; one for which the shard has no room raises Failed.
 """

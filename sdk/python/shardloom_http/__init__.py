@@ -3,7 +3,7 @@
     from shardloom_http import Bucket, Request, serve
 
     def answer(request: Request) -> str:
-        # A bucket is the whole shard's, so the request's key is in its name: here, the first part of the path.
+        # In shard scope, keys share a bucket, so the request's key is in its name: here, the first part of the path.
         visits = Bucket(f"visits/{request.segments[0]}")
         return f"{visits.increment(request.path)}\\n"
 

@@ -1,4 +1,4 @@
-"""The shard's state of this workload, as wasi:keyvalue has it: buckets of values under keys of text."""
+"""The object's state (the shard's, in shard scope), as wasi:keyvalue has it: buckets of values under keys of text."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ class BucketRow:
 class Bucket:
     """A part of the state, by its name; a request is one transaction.
 
-    It is the whole shard's, and a shard has many keys: put the request's key into the name, or each caller sees the rows of others.
+    In shard scope, all keys of a shard share it: put the request's key into the name, or each caller sees the rows of others.
 
     It is opened when it is first used, so it may be made outside of functions, too: there is no state while the component is
     built. What the host does not do is an HttpError of status 500, with the host's words.

@@ -82,16 +82,18 @@ class Steps(Base):
         world.advance(0)
         id, end = run.status()["id"], start + 60_000
         step = {"count": 0, "status": "completed", "attempts": 0, "startedAt": start, "finishedAt": end}
+        progress = {"completions": 3, "version": 1}
+        step["order"] = 0
         self.assertEqual(
             {key.decode().removeprefix("$workflow/"): json.loads(value) for key, value in world.rows.items()},
             {
-                "run": {"id": id, "status": "completed", "startedAt": start, "updatedAt": end},
+                "run": {"id": id, "status": "completed", "startedAt": start, "updatedAt": end} | progress,
                 "input": [{"cents": 5}],
                 "result": {"cents": 7},
                 "step/0000": {**step, "name": "pay now", "kind": "do", "attempts": 1, "finishedAt": start},
                 "output/0000": {"cents": 5},
-                "step/0001": {**step, "name": "pause", "kind": "sleep"},
-                "step/0002": {**step, "name": "tip", "kind": "wait", "startedAt": end},
+                "step/0001": {**step, "name": "pause", "kind": "sleep", "order": 1},
+                "step/0002": {**step, "name": "tip", "kind": "wait", "startedAt": end, "order": 2},
                 "output/0002": 2,
             },
         )
@@ -145,7 +147,7 @@ class Steps(Base):
 
         async def script(self, step):
             errors = []
-            for body in [lambda: 1 / 0, lambda: fetch.get(URL), stall, reject, object, lambda: Receipt(1)]:
+            for body in [lambda: 1 / 0, lambda: fetch.get(URL), stall, reject]:
                 try:
                     await step.do("try", body, retries=1, timeout="1ms")
                 except StepError as error:
@@ -154,9 +156,9 @@ class Steps(Base):
 
         run = started(script)
         world.advance(60)
-        errors = ["ZeroDivisionError", "FetchError", "TimeoutError", "Invalid", "TypeError", "TypeError"]
+        errors = ["ZeroDivisionError", "FetchError", "TimeoutError", "Invalid"]
         self.assertEqual(outcome(run), ("completed", errors))
-        self.assertEqual([step["attempts"] for step in run.status()["steps"]], [2, 2, 2, 1, 1, 1])
+        self.assertEqual([step["attempts"] for step in run.status()["steps"]], [2, 2, 2, 1])
 
     def test_connection_limit_uses_no_attempt(self):
         async def script(self, step):
@@ -345,20 +347,35 @@ class Determinism(Base):
         self.assertEqual((status, run.rows()), ("failed", {}))
         self.assertIn(message, error)
 
-    def test_two_steps_at_once(self):
-        async def direct(self, step):
-            try:
-                await asyncio.gather(step.sleep("a", 1), step.wait_for("b"))
-            except BaseException:
-                return "caught"
+    def assert_stalls(self, script, message):
+        run = started(script)
+        status = run.status()
+        self.assertEqual((status["stall"]["code"], status["deadLetter"], run.rows()), ("mistake", True, {}))
+        self.assertIn(message, status["stall"]["message"])
 
-        async def in_tasks(self, step):
-            async def branch(name):
-                await step.do(name, lambda: None)
+    def test_mistakes_cannot_be_caught(self):
+        for use, message in [
+            (lambda step: step.do("a", object), "is not JSON"),
+            (lambda step: step.do("a", lambda: Receipt(1)), "contains a Receipt"),
+            (lambda step: step.do("a", int, timeout="1h"), "the timeout of a step"),
+            (lambda step: step.do("a", int, retry=1), "retry"),
+            (lambda step: step.key, "only inside the body"),
+            (lambda step: step.wait_for("a") and step.do("b", int), 'without awaiting "a"'),
+            (lambda step: asyncio.gather(step.wait_for("a"), step.wait_for("a")), "two steps wait"),
+            (lambda step: asyncio.sleep(0, object()), "the result of run"),
+        ]:
 
-            tasks = [asyncio.create_task(branch(name)) for name in "ab"]
-            await asyncio.wait(tasks, return_when=asyncio.FIRST_COMPLETED)
+            async def script(self, step):
+                try:
+                    return await use(step)  # noqa: B023
+                except Exception:
+                    return "caught"
 
+            with self.subTest(message):
+                world.reset()
+                self.assert_stalls(script, message)
+
+    def test_nested_step(self):
         async def nested(self, step):
             async def outer():
                 self.state.set("outer", 1)
@@ -366,10 +383,7 @@ class Determinism(Base):
 
             await step.do("a", outer)
 
-        for script in [direct, in_tasks, nested]:
-            with self.subTest(script.__name__):
-                world.reset()
-                self.assert_fails(script, 'the step "b" started before "a" finished')
+        self.assert_stalls(nested, "steps cannot be nested")
 
     def test_asyncio_timeout_around_a_wait(self):
         async def wrapped(self, step):
@@ -383,7 +397,7 @@ class Determinism(Base):
         for script in [wrapped, raced]:
             with self.subTest(script.__name__):
                 world.reset()
-                self.assert_fails(script, 'cannot fire during the step "go"')
+                self.assert_stalls(script, 'cannot fire during the step "go"')
 
     def test_timeout_that_a_body_leaves_or_that_has_fired_is_allowed(self):
         async def script(self, step):
@@ -397,7 +411,7 @@ class Determinism(Base):
         async def script(self, step):
             step.do("a", lambda: None)
 
-        self.assert_fails(script, "`await` every step")
+        self.assert_stalls(script, "`await` every step")
 
     def test_state_outside_a_step(self):
         async def script(self, step):
@@ -405,7 +419,7 @@ class Determinism(Base):
             await step.do("a", lambda: None)
             saved.set("outside", 1)
 
-        self.assert_fails(script, "state.set is not allowed in `run` outside a step")
+        self.assert_stalls(script, "state.set is not allowed in `run` outside a step")
 
     def test_request_outside_a_step(self):
         async def script(self, step):
@@ -413,7 +427,7 @@ class Determinism(Base):
             fetch.get(URL)
 
         world.answers(URL)
-        self.assert_fails(script, "an HTTP request is not allowed in `run` outside a step")
+        self.assert_stalls(script, "an HTTP request is not allowed in `run` outside a step")
         self.assertEqual(len(world.fetched()), 1)
 
     def test_old_code_meets_a_newer_journal(self):
@@ -464,11 +478,7 @@ class Determinism(Base):
             await step.do("a", lambda: None)
             raise ValueError("out of stock")
 
-        async def invalid_result(self, step):
-            await step.do("a", lambda: None)
-            return object()
-
-        for script, error in [(before_any_step, "Key"), (deliberate, "Value"), (invalid_result, "Type")]:
+        for script, error in [(before_any_step, "Key"), (deliberate, "Value")]:
             world.reset()
             self.assert_fails(script, f"{error}Error")
 

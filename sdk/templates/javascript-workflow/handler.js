@@ -3,6 +3,9 @@
 import { Workflow } from "@shardloom/guest/workflow";
 
 export default class Order extends Workflow {
+  // Only a Failure or a failed step fails a run. Other errors stall it until it is resumed.
+  static strict = true;
+
   /**
    * @param {import("@shardloom/guest/workflow").Step<{ approved: boolean }>} step
    * @param {string} item
@@ -17,7 +20,7 @@ export default class Order extends Workflow {
     // A waiting run uses no memory. The result is undefined after the timeout.
     if (!(await step.waitFor("approved", { timeout: "1d" }))) return "not approved";
 
-    await step.do("ship", { retries: 3 }, () => this.state.set("shipment", reservation));
+    await step.do("ship", () => this.state.set("shipment", reservation));
     return `shipped ${item}`;
   }
 }

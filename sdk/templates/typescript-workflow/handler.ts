@@ -3,6 +3,9 @@
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
 export default class Order extends Workflow {
+  // Only a Failure or a failed step fails a run. Other errors stall it until it is resumed.
+  static strict = true;
+
   async run(step: Step<{ approved: boolean }>, item: string) {
     // A step is retried if it throws. Its result and its writes commit exactly once.
     const reservation = await step.do("reserve", () => {
@@ -13,7 +16,7 @@ export default class Order extends Workflow {
     // A waiting run uses no memory. The result is undefined after the timeout.
     if (!(await step.waitFor("approved", { timeout: "1d" }))) return "not approved";
 
-    await step.do("ship", { retries: 3 }, () => this.state.set("shipment", reservation));
+    await step.do("ship", () => this.state.set("shipment", reservation));
     return `shipped ${item}`;
   }
 }

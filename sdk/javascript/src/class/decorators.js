@@ -2,7 +2,7 @@
 
 /** @typedef {import("./types.js").StandardSchema} Schema */
 /** @typedef {"call" | "query" | "internal"} Kind */
-/** @typedef {{ kind: Kind, schemas?: Schema[], events?: readonly string[] | "*", interrupts?: boolean, isOfSdk?: boolean }} Declaration */
+/** @typedef {{ kind: Kind, schemas?: Schema[], events?: readonly string[] | "*", interrupts?: boolean, authorizedAs?: string[], isOfSdk?: boolean }} Declaration */
 
 // esbuild falls back to the same symbol. A library that was compiled with tsc needs the property.
 /** @type {symbol} */

@@ -8,13 +8,18 @@ export const CHECK = Symbol("check");
 /** The key of an optional static string. The object's code cannot see or change rows and timers with that prefix. */
 export const RESERVED_PREFIX = Symbol("reserved prefix");
 
+/** The timer and the method that run background timeouts. */
+export const WAKE = "$wake";
+
 /** The members of `Durable`. */
 export const MEMBERS = ["key", "caller", "sender", "state", "timer", "timers", "send", "query", "publish", "hint", "recheck", "erase", "sockets"];
 const SOCKET_HOOKS = ["onConnect", "onMessage", "onClose"];
 const HOOKS = ["authorize", ...SOCKET_HOOKS];
+/** These are hooks only if they have no decorator, because earlier classes may have such methods. */
+const OPTIONAL_HOOKS = ["isInterrupt", "onReset"];
 /** JavaScript calls these on any object, and so would call them on a client's stub. */
 const IMPLICIT = ["then", "toJSON", "toString", "valueOf"];
-const SETTINGS = ["resident", "timeout", "limits"];
+const SETTINGS = ["resident", "background", "timeout", "limits"];
 
 /**
  * @typedef {object} Method
@@ -23,6 +28,7 @@ const SETTINGS = ["resident", "timeout", "limits"];
  * @property {Function} body
  * @property {import("./decorators.js").Schema[] | undefined} schemas
  * @property {boolean} interrupts
+ * @property {string[]} authorizedAs The methods that `authorize` must allow.
  * @property {string} resultName Names the result in an error.
  * @property {[string, string][]} headers Those of a reply with a result.
  * @property {[string, string][]} emptyHeaders Those of a reply without one.
@@ -57,12 +63,14 @@ function settingsOf(Class, label) {
     if (unknown) throw new TypeError(`${label}.settings has no option "${unknown}". The options are ${SETTINGS.join(", ")}; other settings belong in shardloom.toml`);
     merged = { ...merged, ...settings, limits: { ...merged.limits, ...settings.limits } };
   }
-  const { resident = false, timeout, limits = {} } = merged;
+  const { resident = false, background = false, timeout, limits = {} } = merged;
   if (typeof resident !== "boolean") throw new TypeError(`${label}.settings.resident must be true or false`);
+  if (background !== false && (background !== true || !resident)) throw new TypeError(`${label}.settings.background keeps timeouts in memory: write { resident: true, background: true }`);
   for (const [name, value] of Object.entries(limits)) {
     if (!Number.isSafeInteger(value) || value < 0) throw new TypeError(`${label}.settings.limits.${name} must be a whole number`);
   }
   return {
+    background,
     ...(resident && { resident }),
     ...(timeout !== undefined && { timeout_ms: millisecondsOf(timeout, `${label}.settings.timeout`) }),
     ...(Object.keys(limits).length > 0 && { limits }),
@@ -76,14 +84,14 @@ function settingsOf(Class, label) {
  * @param {string} label
  * @returns {Method}
  */
-function methodOf(name, { kind, schemas, events = [], interrupts = false }, body, label) {
+function methodOf(name, { kind, schemas, events = [], interrupts = false, authorizedAs = [name] }, body, label) {
   if (HOOKS.includes(name)) throw new TypeError(`${label} is a hook, which the SDK calls: remove @${kind}`);
   if (IMPLICIT.includes(name)) throw new TypeError(`${label} has a name that JavaScript reserves: rename the method`);
   if (typeOf(body).includes("Generator")) throw new TypeError(`${label} is a generator, but a method has one result: stream with this.hint() or this.publish()`);
   if (kind === "query" && typeOf(body) === "AsyncFunction") throw new TypeError(`${label} is async, but a query must be synchronous: remove async, or use @call`);
   /** @type {[string, string][]} */
   const emptyHeaders = events.length > 0 ? [["shardloom-feed", String(events)]] : [];
-  return { name, kind, body, schemas, interrupts, resultName: `the result of ${name}`, headers: [["content-type", "application/json"], ...emptyHeaders], emptyHeaders };
+  return { name, kind, body, schemas, interrupts, authorizedAs, resultName: `the result of ${name}`, headers: [["content-type", "application/json"], ...emptyHeaders], emptyHeaders };
 }
 
 /** @param {Function} Class A subclass of `Durable`. */
@@ -104,24 +112,34 @@ export function define(Class) {
   const hasSockets = SOCKET_HOOKS.some((hook) => hook in prototype);
   if (methods.size === 0 && !hasSockets) throw new TypeError(`${name} has no method that can be called: put @call or @query before a method`);
   const names = (/** @type {(method: Method) => boolean} */ matches) => [...methods.values()].filter(matches).map((method) => method.name);
-  const isHelper = (/** @type {string} */ member) => !methods.has(member) && member !== "constructor" && !HOOKS.includes(member) && !IMPLICIT.includes(member);
+  const isHelper = (/** @type {string} */ member) => !methods.has(member) && !["constructor", ...HOOKS, ...OPTIONAL_HOOKS, ...IMPLICIT].includes(member);
+  const { background, ...settings } = settingsOf(Class, name);
+  const hasInterruptHook = hasSockets && "isInterrupt" in prototype && !methods.has("isInterrupt");
+  if (hasInterruptHook && typeOf(prototype.isInterrupt) === "AsyncFunction") throw new TypeError(`${name}.isInterrupt is async, but it runs as a query: remove async`);
+  const { strict, protocols } = Object(Class);
   return {
     Class: /** @type {new () => Record<string, Function>} */ (Class),
     name,
     methods,
-    publicNames: names(({ kind }) => kind !== "internal"),
+    publicNames: names((method) => method.kind !== "internal" && !method.name.startsWith("$")),
     helpers: Object.getOwnPropertyNames(prototype).filter(isHelper),
     hasSockets,
+    isWorkflow: methods.has("$turn"),
+    hasBackground: background,
+    isStrict: strict === true,
+    /** @type {string[] | undefined} */
+    protocols: protocols === undefined ? undefined : [protocols].flat(),
     hasAuthorize: "authorize" in prototype,
     /** @type {string | undefined} */
-    reservedPrefix: Object(Class)[RESERVED_PREFIX],
+    reservedPrefix: Object(Class)[RESERVED_PREFIX] ?? (background ? WAKE : undefined),
     /** The content of the custom section `shardloom-settings`. */
     settings: {
       state_scope: "object",
       read_only: names(({ kind }) => kind === "query"),
       host_only: names(({ kind }) => kind === "internal"),
-      interrupting: names(({ interrupts }) => interrupts),
-      ...settingsOf(Class, name),
+      // The messages of sockets are calls of the empty method.
+      interrupting: names(({ interrupts }) => interrupts).concat(hasInterruptHook ? [""] : []),
+      ...settings,
     },
   };
 }

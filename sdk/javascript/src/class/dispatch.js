@@ -3,12 +3,13 @@
 import { fail } from "../fail.js";
 import { Failed, Invalid } from "../failure.js";
 import { decode, encode } from "../utf8.js";
-import { checkFields } from "./definition.js";
-import { frameContent, parseArguments, stringify } from "./encoding.js";
-import { socketsOf } from "./features.js";
+import { WAKE, checkFields } from "./definition.js";
+import { frameContent, parseArguments, setStrict, stringify } from "./encoding.js";
+import { Background, socketsOf } from "./features.js";
 import { Invocation } from "./invocation.js";
 import { watchFields } from "./lost-fields.js";
 import { Session } from "./session.js";
+import { CALL_METHOD, answerStepCall } from "./step-call.js";
 import { validate } from "./validation.js";
 
 /** @typedef {import("./definition.js").Definition} Definition */
@@ -18,8 +19,6 @@ import { validate } from "./validation.js";
 const NO_BYTES = new Uint8Array();
 /** @type {Reply} */
 const EMPTY = { headers: [], body: NO_BYTES };
-/** @type {Reply} */
-const HOOKS_SELECTED = { headers: [["shardloom-socket", "hooks"]], body: NO_BYTES };
 /** @type {Reply} */
 const EMPTY_FEED = { headers: [["shardloom-feed", "$socket"]], body: NO_BYTES };
 
@@ -80,6 +79,17 @@ function authorize(session, invocation, name) {
   if (!verdict) throw new Failed(`not authorized to ${name === "onConnect" ? "connect" : `call ${name}`}`);
 }
 
+/**
+ * Runs the authorized part of a call, together with the object's background work.
+ *
+ * @param {Session} session
+ * @param {() => Reply | Promise<Reply>} work
+ */
+function withBackground(session, work) {
+  if (!session.definition.hasBackground || !session.invocation?.isResident || session.reader !== undefined) return work();
+  return (session.background ??= new Background()).run(objectOf(session), work);
+}
+
 /** @param {Definition} definition */
 function expectSockets({ name, hasSockets }) {
   if (!hasSockets) throw new Invalid(`${name} does not accept WebSockets: add onConnect, onMessage or onClose`);
@@ -131,9 +141,16 @@ function invoke(session, invocation, method, values) {
 /**
  * @param {Session} session
  * @param {Invocation} invocation
+ * @returns {Reply | Promise<Reply>}
  */
 function runMethod(session, invocation) {
   const { from, request } = invocation;
+  if (request.method === CALL_METHOD && from.startsWith("message")) return answerStepCall(session, invocation, () => runMethod(session, invocation));
+  if (request.method === WAKE && from === `timer ${WAKE}`) {
+    session.reader = undefined;
+    // The timer can outlive the version that had background work.
+    return withBackground(session, () => session.background?.wake().then(() => EMPTY) ?? EMPTY);
+  }
   if (request.method === "" && invocation.isQuery && invocation.header("accept") === "text/event-stream") {
     // A browser hides why a handshake failed, so the client repeats it as a subscription.
     expectSockets(session.definition);
@@ -145,15 +162,17 @@ function runMethod(session, invocation) {
   invocation.isRejected = false;
   const isQuery = method.kind === "query";
   session.reader = isQuery ? `the query ${method.name}` : invocation.isInterruptCheck ? "authorize" : undefined;
-  if (from === "" || !/^(timer|message|question)/.test(from)) authorize(session, invocation, method.name);
+  if (session.definition.hasAuthorize && !/^(timer|message|question)/.test(from)) {
+    for (const name of method.authorizedAs) authorize(session, invocation, name);
+  }
   /** @type {unknown[]} */
   let given = [];
   if (request.body.length > 0) given = parseArguments(decode(request.body));
   else if (isQuery && invocation.search !== "") given = parseArguments(invocation.params.args ?? "");
   const values = method.schemas === undefined ? given : validate(method.name, method.schemas, given);
-  if (!(values instanceof Promise)) return invoke(session, invocation, method, values);
+  if (!(values instanceof Promise)) return withBackground(session, () => invoke(session, invocation, method, values));
   if (isQuery) throw new TypeError(`a schema of ${method.name} is asynchronous, but a query must be synchronous`);
-  return values.then((valid) => invoke(session, invocation, method, valid));
+  return values.then((valid) => withBackground(session, () => invoke(session, invocation, method, valid)));
 }
 
 /**
@@ -172,20 +191,37 @@ function frameReply(result) {
  */
 function runHook(session, invocation) {
   const { definition } = session;
-  const { hook, from, request } = invocation;
-  session.reader = hook === "authorize" ? "authorize" : undefined;
+  const { hook, isInterruptCheck } = invocation;
+  session.reader = hook === "authorize" ? "authorize" : isInterruptCheck ? "isInterrupt" : undefined;
   // A socket can outlive the version that accepted it.
   if (!definition.hasSockets && hook === "close") return EMPTY;
   expectSockets(definition);
-  if (hook === "authorize" || hook === "connect") authorize(session, invocation, "onConnect");
-  if (hook === "authorize") return HOOKS_SELECTED;
+  if (hook === "authorize" || hook === "connect" || isInterruptCheck) authorize(session, invocation, "onConnect");
+  if (hook !== "authorize") return withBackground(session, () => callHook(session, invocation));
+  /** @type {[string, string][]} */
+  const headers = [["shardloom-socket", "hooks"]];
+  const protocol = invocation.protocol(definition.protocols);
+  if (protocol !== undefined) headers.push(["sec-websocket-protocol", protocol]);
+  return { headers, body: NO_BYTES };
+}
 
-  const object = objectOf(session);
-  const socket = socketsOf(session).handle(from.slice("socket ".length), hook === "close" ? request.body : undefined);
+/**
+ * @param {Session} session
+ * @param {Invocation} invocation
+ */
+function callHook(session, invocation) {
+  const { hook, from, request, isInterruptCheck } = invocation;
+  const [object, id] = [objectOf(session), from.slice("socket ".length)];
+  // A check precedes the node's own test, and `onReset` may have closed the socket after that test.
+  const mayBeClosed = isInterruptCheck || (session.background !== undefined && hook !== "close");
+  if (mayBeClosed && socketsOf(session).get(id) === undefined) return EMPTY;
+  const socket = socketsOf(session).handle(id, hook === "close" ? request.body : undefined);
+  const data = hook !== "message" || invocation.header("shardloom-frame") === "binary" ? request.body : decode(request.body);
+  if (isInterruptCheck) return frameReply(Boolean(object.isInterrupt?.(socket, data)));
   let result;
   if (hook === "connect") result = object.onConnect?.(socket);
   else if (hook === "close") result = object.onClose?.(socket);
-  else result = object.onMessage?.(socket, invocation.header("shardloom-frame") === "binary" ? request.body : decode(request.body));
+  else result = object.onMessage?.(socket, data);
   const reply = hook === "close" ? () => EMPTY : frameReply;
   return isThenable(result) ? Promise.resolve(result).then(reply) : reply(result);
 }
@@ -202,9 +238,10 @@ export function handlerFor(definition) {
   /** @type {(session: Session, reply: Reply) => Reply} */
   function succeed(session, reply) {
     session.flush();
-    if (session.invocation?.isResident) resident = session;
+    const outcome = session.invocation?.outcome;
+    if (session.invocation?.isResident && !session.isStale) resident = session;
     session.invocation = undefined;
-    return reply;
+    return outcome === undefined ? reply : { ...reply, headers: [...reply.headers, ["shardloom-outcome", outcome]] };
   }
 
   /** @type {(session: Session, error: unknown) => never} */
@@ -217,6 +254,7 @@ export function handlerFor(definition) {
     /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
     handle(request) {
       const invocation = new Invocation(request);
+      setStrict(definition.isStrict);
       const previous = resident;
       const session = invocation.isResident && resident?.key === request.key ? resident : new Session(definition, request.key);
       if (invocation.isResident) resident = undefined;

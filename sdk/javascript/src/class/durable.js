@@ -1,5 +1,6 @@
 // The base class of objects. `types.d.ts` documents its members.
 
+import { context } from "../context.js";
 import { leaveDescription } from "../entry/description.js";
 import { HANDLER } from "../entry/exported.js";
 import { senderOf } from "../sender.js";
@@ -8,6 +9,9 @@ import { handlerFor, takeSession } from "./dispatch.js";
 import { erase, hint, messageStub, publish, queryStub, recheck, socketsOf, timersOf, timerStub } from "./features.js";
 import { SESSION } from "./session.js";
 import { State } from "./state.js";
+
+/** Returns whether an earlier call started the running code, which must not act as the current caller. */
+const isContinuation = () => context.current.call?.hasEnded === true;
 
 export class Durable {
   #session = takeSession(this);
@@ -29,11 +33,13 @@ export class Durable {
   }
 
   get caller() {
-    return this.#session.own().caller;
+    const { caller } = this.#session.own();
+    return isContinuation() ? undefined : caller;
   }
 
   get sender() {
-    return senderOf(this.#session.own().request.headers);
+    const { headers } = this.#session.own().request;
+    return isContinuation() ? undefined : senderOf(headers);
   }
 
   get state() {

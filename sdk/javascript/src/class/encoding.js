@@ -1,7 +1,19 @@
 // The JSON encoding of arguments, results, events and state.
 
 import { Invalid } from "../failure.js";
+import { log } from "../log.js";
 import { decode } from "../utf8.js";
+import { findChange, isPlain } from "./plain-values.js";
+
+/** Maximum number of different warnings per instance. */
+const WARNINGS_MAX = 100;
+
+let isStrict = false;
+/** @type {Set<string>} */
+const warnings = /* @__PURE__ */ new Set();
+
+/** @param {boolean} value Whether the running class rejects every value that JSON changes. */
+export const setStrict = (value) => void (isStrict = value);
 
 /** @type {Record<string, string>} */
 const ADVICE = {
@@ -69,9 +81,29 @@ export function stringify(value, subject) {
     expectJson(value, subject, "", []);
     throw error;
   }
-  // Walking a value is slow in an interpreter, so the text is checked first.
-  if (text === undefined || (typeof value === "object" ? mayBeLossy(text) : text === "null")) expectJson(value, subject, "", []);
+  if (text !== undefined && isPlain(value)) return text;
+  if (text === undefined || mayBeLossy(text)) expectJson(value, subject, "", []);
+  // Release 0.1.0 accepted all other values.
+  const change = findChange(value, "");
+  if (change === undefined) return text;
+  const message = `${subject} must be JSON, but ${change.path === "" ? "it" : `the value at ${change.path}`} is ${change.problem}`;
+  if (isStrict) throw new TypeError(message);
+  if (warnings.size < WARNINGS_MAX && !warnings.has(change.problem)) {
+    warnings.add(change.problem);
+    log.warn?.(`${message} (logged once per instance; static strict = true rejects such values)`);
+  }
   return text;
+}
+
+/**
+ * Rejects a signal whose value is an explicit undefined. Its encoding would omit the value, which then defaults to true.
+ *
+ * @param {string} method
+ * @param {unknown[]} values
+ */
+export function checkSignal(method, values) {
+  if (method !== "signal" || values.length !== 2 || values[1] !== undefined) return;
+  throw new TypeError(`the value of the signal ${JSON.stringify(values[0])} is undefined: pass a value or null, or omit it to send true`);
 }
 
 /**

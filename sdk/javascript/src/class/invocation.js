@@ -16,6 +16,8 @@ export class Invocation {
   /** Whether the method is unknown or `authorize` has denied the caller, so that no method has run. */
   isRejected = false;
   isInterruptCheck = false;
+  /** @type {"failed" | "rejected" | "stalled" | undefined} The value of `shardloom-outcome` in the reply. */
+  outcome;
 
   /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
   constructor(request) {
@@ -40,6 +42,18 @@ export class Invocation {
   header(name) {
     const lower = name.toLowerCase();
     return this.request.headers.find(([other]) => other === lower)?.[1];
+  }
+
+  /**
+   * Returns the subprotocol to select for a WebSocket.
+   *
+   * @param {readonly string[] | undefined} supported Undefined for any.
+   */
+  protocol(supported) {
+    const lines = this.request.headers.filter(([name]) => name === "sec-websocket-protocol");
+    const offered = lines.flatMap(([, line]) => line.split(",")).map((name) => name.trim()).filter(Boolean);
+    if (supported !== undefined) return offered.find((name) => supported.includes(name));
+    return offered.includes("shardloom") ? "shardloom" : offered[0];
   }
 
   /** The URL parameters of a socket or subscription. The first one with a name wins. */

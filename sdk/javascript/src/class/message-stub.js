@@ -14,5 +14,5 @@ export function messageStub(session, address) {
     if (address.length > 1) return sendTo(first, key, method, body);
     expectTarget(session, method);
     send(first, method, body);
-  });
+  }, address.length > 1 || session.definition.isWorkflow);
 }

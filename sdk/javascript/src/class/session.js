@@ -21,6 +21,10 @@ export class Session {
   reader;
   /** @type {(() => void) | undefined} Runs before each read and write through `this`, and throws to forbid it. */
   guard;
+  /** @type {import("./background.js").Background | undefined} */
+  background;
+  /** True if a resident object must not be used for another call. */
+  isStale = false;
   /** @type {(() => void)[] | undefined} */
   #deferred;
 

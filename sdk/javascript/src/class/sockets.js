@@ -3,6 +3,7 @@
 import * as host from "../sockets.js";
 import { decode } from "../utf8.js";
 import { frameContent, stringify } from "./encoding.js";
+import { sendEphemeralFrame } from "./features.js";
 
 /** @typedef {import("./session.js").Session} Session */
 
@@ -48,6 +49,12 @@ class Socket {
     throw new Error("socket.params is available only in that socket's onConnect and onMessage: copy the values to socket.data in onConnect");
   }
 
+  get protocol() {
+    const invocation = this.#session.own();
+    if (invocation.from === `socket ${this.id}` && invocation.hook !== "close") return invocation.protocol(this.#session.definition.protocols) ?? "";
+    throw new Error("socket.protocol is available only in that socket's onConnect and onMessage");
+  }
+
   get data() {
     this.#session.own();
     const text = decode(this.#final ?? host.attachment(this.id) ?? new Uint8Array()) ?? "";
@@ -88,6 +95,12 @@ class Socket {
     host.send(this.id, frameContent(data));
   }
 
+  /** @param {unknown} data */
+  hint(data) {
+    this.#session.beforeWrite("hint");
+    sendEphemeralFrame(data, { id: this.id });
+  }
+
   /**
    * @param {number} [code]
    * @param {string} [reason]
@@ -100,6 +113,9 @@ class Socket {
     this.#final ??= attachment;
   }
 }
+
+/** @param {Socket | string | (Socket | string)[]} sockets */
+const idsOf = (sockets) => [sockets].flat().map((socket) => (typeof socket === "string" ? socket : socket.id));
 
 class Sockets {
   #session;
@@ -144,6 +160,15 @@ class Sockets {
    */
   broadcast(data, { except = [] } = {}) {
     this.#session.beforeWrite("socket");
-    host.broadcast(frameContent(data), [except].flat().map((socket) => (typeof socket === "string" ? socket : socket.id)));
+    host.broadcast(frameContent(data), idsOf(except));
+  }
+
+  /**
+   * @param {unknown} data
+   * @param {{ except?: Socket | string | (Socket | string)[] }} options
+   */
+  hint(data, { except = [] } = {}) {
+    this.#session.beforeWrite("hint");
+    sendEphemeralFrame(data, { except: idsOf(except) });
   }
 }

@@ -1,19 +1,23 @@
 // Stubs, whose methods forward their name and arguments.
 
-import { encodeArguments } from "./encoding.js";
+import { checkSignal, encodeArguments } from "./encoding.js";
 
 /** @typedef {import("./session.js").Session} Session */
 
 /**
  * @param {(method: string, body: string) => unknown} forward
+ * @param {boolean} mayBeWorkflow
  * @returns {object}
  */
-export function stub(forward) {
+export function stub(forward, mayBeWorkflow = false) {
   return new Proxy({}, {
     get(_, name) {
       // A stub must not look like a promise.
       if (typeof name !== "string" || name === "then") return undefined;
-      return (/** @type {unknown[]} */ ...values) => forward(name, encodeArguments(values, name));
+      return (/** @type {unknown[]} */ ...values) => {
+        if (mayBeWorkflow) checkSignal(name, values);
+        return forward(name, encodeArguments(values, name));
+      };
     },
   });
 }

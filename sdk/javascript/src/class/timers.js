@@ -34,7 +34,7 @@ export function timerStub(session, name, when) {
     session.beforeWrite("timer", name);
     expectTarget(session, method);
     set(name, when, method, body);
-  });
+  }, session.definition.isWorkflow);
   session.defer(() => {
     if (!isUsed) throw new TypeError(`the timer ${name} has no method to call: write this.timer(name, when).method(arguments)`);
   });

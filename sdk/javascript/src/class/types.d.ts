@@ -17,6 +17,8 @@ export type When =
 export interface Settings {
   /** Keeps each active object in memory, so that its fields last between calls. They are a cache of its state. */
   resident?: boolean;
+  /** Lets the timeouts of a resident object outlive its calls, and makes a call wait for its unawaited requests. */
+  background?: boolean;
   /** The longest time that a call may take, including waiting. At most 15 minutes. */
   timeout?: Duration;
   /** Workload limits, such as `deadline_ms` and `memory_bytes`. */
@@ -74,7 +76,11 @@ export interface Socket<Data = unknown> {
   readonly params: Readonly<Record<string, string | undefined>>;
   /** Up to 2 KiB of JSON that is stored with the socket. Undefined until it is assigned. */
   data: Data;
+  /** The selected subprotocol, or empty. Available only in its own `onConnect` and `onMessage`. */
+  readonly protocol: string;
   send(data: Frame): void;
+  /** Sends an ephemeral message immediately. It can be lost or repeated, and its call may still fail. */
+  hint(data: Frame): void;
   /** Closes the socket after the messages that were sent before. The default code is 1000. */
   close(code?: number, reason?: string): void;
 }
@@ -85,6 +91,8 @@ export interface Sockets {
   get<Data = unknown>(id: string): Socket<Data> | undefined;
   /** Sends a message to every open socket, including the one whose hook is running. */
   broadcast(data: Frame, options?: { except?: Socket | string | readonly (Socket | string)[] }): void;
+  /** Like `broadcast`, for an ephemeral message. */
+  hint(data: Frame, options?: { except?: Socket | string | readonly (Socket | string)[] }): void;
 }
 
 /** The request that `authorize` decides on. */
@@ -113,11 +121,19 @@ export type MessageStub<T extends AnyDurable> = { [Name in MethodName<T>]: T[Nam
 /** Another object's methods as queries. */
 export type QueryStub<T extends AnyDurable> = Pick<T, MethodName<T>>;
 
+/**
+ * The class's own methods as one-way calls. Inside a class, conditional types on `this` are not resolved, so each method infers
+ * its parameters from the receiver. `T` adds the private methods, which a mapped type cannot see.
+ */
+type OwnStub<T> = {
+  [Name in keyof T]: <Args extends unknown[]>(this: { "~target": Record<Name, (...args: Args) => unknown> }, ...args: NoInfer<Args>) => void;
+} & { "~target": T } & T;
+
 type EventData<Data> = undefined extends Data ? [data?: Data] : [data: Data];
 
 type Reserved =
   | ("key" | "caller" | "sender" | "state" | "timer" | "timers" | "send" | "query" | "publish" | "hint" | "recheck" | "erase" | "sockets")
-  | ("authorize" | "onConnect" | "onMessage" | "onClose" | "~shardloom");
+  | ("authorize" | "onConnect" | "onMessage" | "onClose" | "isInterrupt" | "onReset" | "~shardloom");
 
 /**
  * The base class of a workload's objects. Each key is one object, and each call is one transaction.
@@ -126,6 +142,10 @@ type Reserved =
  */
 export abstract class Durable<Events extends object = Record<string, unknown>, Hidden extends string = never> {
   static settings?: Settings;
+  /** Rejects every value that JSON would change, instead of warning. In a workflow, also stalls on every unexpected error. */
+  static strict?: boolean;
+  /** The WebSocket subprotocols that the class speaks. By default, it selects the client's first. */
+  static protocols?: readonly string[];
 
   /** Exists only as a type. */
   readonly "~shardloom": { readonly events: Events; readonly reserved: Reserved | Hidden };
@@ -140,10 +160,10 @@ export abstract class Durable<Events extends object = Record<string, unknown>, H
   readonly sockets: Sockets;
 
   /** Sets or replaces a timer: `this.timer("due", "14d").remind(id)`. The method runs later, so nothing is returned. */
-  timer(name: string, when: When): this;
+  timer(name: string, when: When): OwnStub<this>;
 
   /** Sends a one-way message to an object of this class: `this.send("bob").follow(this.key)`. Nothing is returned. */
-  send(key: string): this;
+  send(key: string): OwnStub<this>;
   /** Sends a one-way message to an object of another workload, which needs the grant `call:WORKLOAD`. */
   send<Other extends AnyDurable>(workload: string, key: string): MessageStub<Other>;
 
@@ -169,6 +189,10 @@ export abstract class Durable<Events extends object = Record<string, unknown>, H
   onMessage?(socket: Socket, data: string | Uint8Array): Frame | void | Promise<Frame | void>;
   /** Runs exactly once after a socket has closed. The socket is no longer listed, but it still has its `data`. */
   onClose?(socket: Socket): unknown;
+  /** Runs as a query before each `onMessage`. True aborts the object's running call, which runs again after the message. */
+  isInterrupt?(socket: Socket, data: string | Uint8Array): boolean;
+  /** With `background`, runs once if the object has lost its memory while timeouts were pending. */
+  onReset?(): unknown;
 }
 
 /** The result of a Standard Schema's `validate`. */

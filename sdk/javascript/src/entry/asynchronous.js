@@ -9,7 +9,7 @@ let hasWarned = false;
 function warnOfCancelledTimeout(delay) {
   hasWarned = true;
   log.warn?.(
-    `a timeout or interval of ${delay} ms was cancelled because its call ended: await it, clear it, or use a timer for later work ` +
+    `a timeout or interval of ${delay} ms was cancelled because its call ended: await it, clear it, use a timer, or give the class the setting background ` +
       "(logged once per instance)",
   );
 }
@@ -29,6 +29,7 @@ export function asynchronous(handler) {
         // The node drops an instance that returns with an operation in flight.
         const cancelled = call.end();
         if (call.cancelledTimeout !== undefined && !hasWarned) warnOfCancelledTimeout(call.cancelledTimeout);
+        if (call.cancelledRequest !== undefined) log.warn?.(`a request to ${call.cancelledRequest} was cancelled because its call ended, and may not have been sent: await it`);
         if (cancelled !== undefined) await cancelled;
       }
     },

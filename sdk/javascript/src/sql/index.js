@@ -6,7 +6,7 @@
 import { execute, setMigrations } from "shardloom:shard/sql@0.1.0";
 
 import { sessionOf } from "../class/session.js";
-import { context } from "../context.js";
+import { owningCall } from "../context.js";
 import { expectCall } from "../starting.js";
 import { Cursor } from "./cursor.js";
 import { SqlError } from "./error.js";
@@ -39,7 +39,7 @@ class Database {
   exec(statement, ...parameters) {
     const session = this.#session;
     expectCall("SQL can be used");
-    context.current.call?.guard?.("SQL");
+    owningCall()?.guard?.("SQL");
     session?.current();
     if (typeof statement !== "string") throw new TypeError('exec expects a string, followed by its parameters: exec("SELECT * FROM items WHERE id = ?", id)');
     if (savepointCount > 0) expectNotRolledBack();

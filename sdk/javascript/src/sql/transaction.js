@@ -4,7 +4,7 @@
 
 import { inTransaction } from "shardloom:shard/sql@0.1.0";
 
-import { context } from "../context.js";
+import { context, owningCall } from "../context.js";
 
 /**
  * @typedef {object} Savepoint
@@ -18,7 +18,7 @@ const OVERLAP = "SQL transactions cannot run concurrently: await each one before
 const SYNCHRONOUS = {};
 
 /** Returns the open savepoints of the running call, outermost first. */
-const openSavepoints = () => ((context.current.call ?? SYNCHRONOUS).savepoints ??= []);
+const openSavepoints = () => ((owningCall() ?? SYNCHRONOUS).savepoints ??= []);
 
 /** The number of savepoints that are open, or that an ended call left open. It keeps the checks out of most statements. */
 export let savepointCount = 0;

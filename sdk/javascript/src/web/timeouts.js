@@ -1,9 +1,9 @@
 // `setTimeout` and `setInterval`. A timeout belongs to the call that set it, and is cancelled when that call ends. One that
-// is unreferenced, or that top-level code has set, continues as housekeeping instead.
+// is unreferenced, or that top-level code has set, continues as housekeeping instead. `class/background.js` keeps others.
 
 import { currentCall, startWait } from "../call.js";
 import { elapsed } from "../clock.js";
-import { context } from "../context.js";
+import { context, owningCall } from "../context.js";
 import { forget, keep } from "../housekeeping.js";
 import { isStarting, noteAtBuild } from "../starting.js";
 import { reportError } from "./report-error.js";
@@ -23,24 +23,21 @@ const queues = new WeakMap();
 
 let lastId = 0;
 
-/** Returns the ID of the newest timeout. IDs only increase. */
-export const lastTimeoutId = () => lastId;
-
 /**
- * Returns the IDs of a call's waiting timeouts, except those that are not expected to fire.
+ * Returns a call's waiting timeouts, except those that are not expected to fire.
  *
  * @param {Call} call
  */
-export const pendingTimeoutIds = (call) => queueOf(call).filter((timeout) => timeout.hasRef() && !timeout.isDeadline).map(({ id }) => id);
+export const pendingTimeouts = (call) => queueOf(call).filter((timeout) => timeout.hasRef() && !timeout.isDeadline);
 
 function ownerOfNewTimeout() {
   // Housekeeping can resolve a promise that a running call awaits.
-  const isHousekeeping = context.isHousekeeping && (context.current.call?.hasEnded ?? true);
+  const isHousekeeping = context.isHousekeeping && (owningCall()?.hasEnded ?? true);
   return isStarting() || isHousekeeping ? undefined : currentCall();
 }
 
 /** A timeout or interval, with the methods that it has in Node.js. It converts to its ID, as browsers return one. */
-class Timeout {
+export class Timeout {
   id = ++lastId;
   /** @type {Call | undefined} Undefined in top-level code and in housekeeping. */
   call = ownerOfNewTimeout();
@@ -56,6 +53,8 @@ class Timeout {
   #hasRef = true;
   #isClosed = false;
   #isKept = false;
+  /** @type {Set<Timeout> | undefined} */
+  #parkedIn;
 
   /**
    * @param {unknown} callback
@@ -77,6 +76,7 @@ class Timeout {
 
   #start() {
     this.due = elapsed() + this.delay;
+    this.call = this.call?.series?.latest ?? this.call;
     if (this.call === undefined || this.call.hasEnded) return this.outliveCall();
     active.set(this.id, this);
     schedule(this, this.call);
@@ -84,6 +84,7 @@ class Timeout {
 
   #stop() {
     active.delete(this.id);
+    this.#parkedIn?.delete(this);
     if (this.#isKept) forget(this);
     this.#isKept = false;
     const { wait, call } = this;
@@ -92,6 +93,21 @@ class Timeout {
     const queue = queueOf(call);
     queue.splice(queue.indexOf(this), 1);
     wait.cancel();
+  }
+
+  get isInStep() {
+    return this.#frame.isInStep === true;
+  }
+
+  /**
+   * Stops waiting in the call. The timeout stays in the set until it is fired, refreshed or cleared.
+   *
+   * @param {Set<Timeout>} parked
+   */
+  park(parked) {
+    this.#stop();
+    active.set(this.id, this);
+    this.#parkedIn = parked.add(this);
   }
 
   /** Stops waiting in the call. Continues as housekeeping if it qualifies. */
@@ -109,6 +125,7 @@ class Timeout {
   fire() {
     if (!active.has(this.id)) return;
     this.#isKept = false;
+    this.#parkedIn?.delete(this);
     if (!this.#repeats) active.delete(this.id);
     this.due = NaN;
     context.current = this.#frame;

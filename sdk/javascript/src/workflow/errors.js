@@ -8,16 +8,37 @@ import { ERROR_CHARACTERS_MAX } from "./limits.js";
 
 /** A step has failed permanently. Only stored text goes into it, so it is the same in every replay. */
 export class StepError extends Error {
-  /**
-   * @param {string} step
-   * @param {string} reason
-   */
-  constructor(step, reason) {
-    super(`step "${step}" failed: ${reason}`);
+  /** @param {import("./journal.js").StepRecord} step */
+  constructor({ name, status, error = status, code = "failed", cause }) {
+    super(`${failureOf(name)}${error}`, cause && { cause: Object.assign(new Error(cause.message), cause) });
     this.name = "StepError";
-    this.step = step;
-    this.reason = reason;
+    this.step = name;
+    this.reason = error;
+    this.code = code;
   }
+}
+
+/** @type {(step: string) => string} Returns the start of a `StepError`'s message. */
+export const failureOf = (step) => `step "${step}" failed: `;
+
+/**
+ * Returns the stored form of a `StepError`'s cause.
+ *
+ * @param {unknown} error
+ */
+export function causeOf(error) {
+  const { name = "Error", message = error, code } = Object(error);
+  return { name: errorText(name), message: errorText(message), ...(typeof code === "string" && { code: errorText(code) }) };
+}
+
+/**
+ * Returns whether an error rejects the run's request, and so is not an error of the version.
+ *
+ * @param {unknown} error
+ */
+export function isRejection(error) {
+  const code = error instanceof StepError ? error.code : error instanceof Failure ? error.tag : "";
+  return ["invalid", "not-found", "conflict"].includes(code);
 }
 
 /**
@@ -63,12 +84,12 @@ export function isPermanent(error) {
 export const isBug = (error) => error instanceof TypeError || error instanceof ReferenceError;
 
 /**
- * Returns whether the node had no free connection for a request. API clients wrap that error in their own.
+ * Returns an error and its causes. API clients wrap the host's errors in their own.
  *
  * @param {unknown} error
  */
-export function isConnectionLimit(error) {
+export function chainOf(error) {
   const chain = new Set([error]);
   for (const link of chain) if (link instanceof Error) chain.add(link.cause);
-  return [...chain].some((link) => Object(link).code === "connection-limit-reached");
+  return [...chain];
 }

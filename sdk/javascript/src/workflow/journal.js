@@ -3,36 +3,52 @@
 import { publish } from "../feed.js";
 import { state } from "../state.js";
 import * as timers from "../timers.js";
-import { encode } from "../utf8.js";
+import * as signals from "./signals.js";
 
-/** @typedef {import("./types.js").StepStatus} StepRecord */
-/** @typedef {Pick<import("./types.js").RunStatus, "id" | "status" | "startedAt" | "updatedAt" | "error"> & { stepIndex?: number }} RunRecord */
+/** @typedef {import("./types.js").Stall} Stall */
+/** @typedef {import("./types.js").StepStatus & { order?: number, rowCount?: number, earlierAttempts?: number }} StepRecord */
+/** @typedef {{ stepIndex?: number, pending?: number[], completions?: number, hasStalled?: boolean, skipUnreached?: boolean }} RunProgress */
+/** @typedef {Omit<import("./types.js").RunSummary, "step" | "result" | "stall"> & RunProgress & { stall?: Stall & { at?: number } }} RunRecord */
 
 /** The name of the timer, and the prefix of all rows. */
 export const PREFIX = "$workflow";
 export const TURN_METHOD = "$turn";
+export const COMPENSATE_METHOD = "$compensate";
 
 const RUN = `${PREFIX}/run`;
 const INPUT = `${PREFIX}/input`;
 const RESULT = `${PREFIX}/result`;
 const STEPS = `${PREFIX}/step/`;
 const OUTPUTS = `${PREFIX}/output/`;
-const SIGNALS = `${PREFIX}/signal/`;
-const SIGNAL_COUNTS = `${PREFIX}/signals`;
 const INDEX_DIGITS = 4;
-const SIGNAL_DIGITS = 6;
+/** The fields of a run's row that its status omits. */
+const PROGRESS_FIELDS = ["stepIndex", "pending", "completions", "hasStalled", "skipUnreached"];
 
-/** @type {(number: number, digits?: number) => string} */
-const padded = (number, digits = INDEX_DIGITS) => String(number).padStart(digits, "0");
-
-/** @param {string | Uint8Array} prefix */
-const rowsUnder = (prefix) => state.scan({ prefix });
+/** @param {number} index */
+const padded = (index) => String(index).padStart(INDEX_DIGITS, "0");
 
 /** @param {{ status: string }} record A run or a step. */
 export const isFinished = ({ status }) => status === "completed" || status === "failed" || status === "cancelled";
 
+/** @type {(run: RunRecord) => boolean} Returns whether a run has steps left. */
+export const isActive = (run) => !isFinished(run) || run.compensating === true;
+
+/** @type {(step: StepRecord) => boolean} Returns false for a row that only records a point in the code. */
+export const hasStarted = ({ kind, attempts }) => kind !== "patch" && (kind !== "compensation" || attempts > 0);
+
+/** @type {(step: StepRecord) => number} Returns the index of the first row that was created after a step had finished. */
+export const firstIndexAfter = ({ index, rowCount }) => rowCount ?? index + 1;
+
+/** @type {(step: StepRecord) => Stall | undefined} An older SDK retries a stalled step, and keeps the field. */
+export const stallOf = (step) => (step.status === "retrying" && step.wakeAt === undefined ? step.stall : undefined);
+
 /** @returns {RunRecord | undefined} */
-export const readRun = () => state.getJson(RUN);
+export function readRun() {
+  const run = state.getJson(RUN);
+  // An older SDK has continued the run since.
+  if (run?.stall !== undefined && run.stall.at !== run.updatedAt) delete run.stall;
+  return run;
+}
 
 /** @returns {unknown[]} */
 export const readInput = () => state.getJson(INPUT);
@@ -53,7 +69,7 @@ export const writeOutput = (index, json) => state.set(OUTPUTS + padded(index), j
 const readStep = (index) => ({ index, ...state.getJson(STEPS + padded(index)) });
 
 /** @returns {StepRecord[]} The steps, whose indexes have no gaps. */
-export const readSteps = () => Array.from(rowsUnder(STEPS), (row, index) => ({ index, ...row.json() }));
+export const readSteps = () => Array.from(state.scan({ prefix: STEPS }), (row, index) => ({ index, ...row.json() }));
 
 /** @param {StepRecord} step */
 export function writeStep({ index, ...row }) {
@@ -61,14 +77,20 @@ export function writeStep({ index, ...row }) {
 }
 
 /**
- * Updates a step to a final status, and stores it.
+ * Updates a step to a final status, and stores it. The caller must store the run.
  *
+ * @param {RunRecord} run
  * @param {StepRecord} step
  * @param {"completed" | "failed" | "cancelled"} status
+ * @param {number} rowCount The number of step rows.
  */
-export function finishStep(step, status) {
+export function finishStep(run, step, status, rowCount) {
   delete step.wakeAt;
+  delete step.stall;
   if (status === "completed") delete step.error;
+  if (rowCount > step.index + 1) step.rowCount = rowCount;
+  step.order = run.completions ?? 0;
+  run.completions = step.order + 1;
   writeStep(Object.assign(step, { status, finishedAt: Date.now() }));
 }
 
@@ -77,10 +99,10 @@ export function finishStep(step, status) {
  *
  * @param {RunRecord} run
  */
-function summaryOf({ stepIndex, ...run }) {
+function summaryOf(run) {
   return {
-    ...run,
-    ...(stepIndex !== undefined && { step: readStep(stepIndex) }),
+    ...Object.fromEntries(Object.entries(run).filter(([field]) => !PROGRESS_FIELDS.includes(field))),
+    ...(run.stepIndex !== undefined && { step: readStep(run.stepIndex) }),
     ...(run.status === "completed" && { result: state.getJson(RESULT) }),
   };
 }
@@ -88,14 +110,26 @@ function summaryOf({ stepIndex, ...run }) {
 const readTimer = () => timers.all().find(({ name }) => name === PREFIX);
 
 /**
+ * Returns the unfinished steps at which the last turn stopped.
+ *
+ * @param {RunRecord} run
+ */
+function pendingSteps({ pending, stepIndex }) {
+  if (stepIndex === undefined) return [];
+  return (pending?.includes(stepIndex) ? pending : [stepIndex]).map(readStep).filter((step) => !isFinished(step));
+}
+
+/** @param {StepRecord} step */
+const hasSignal = ({ kind, name }) => kind === "wait" && signals.oldest(name) !== undefined;
+
+/**
  * Returns whether only its timer can continue a run.
  *
  * @param {RunRecord} run
  */
 function needsTimer(run) {
-  if (run.status !== "waiting" || run.stepIndex === undefined) return !isFinished(run);
-  const { name, wakeAt } = readStep(run.stepIndex);
-  return wakeAt !== undefined || oldestSignal(name) !== undefined;
+  if (run.status !== "waiting" || run.stepIndex === undefined || run.stall !== undefined) return isActive(run);
+  return pendingSteps(run).some((step) => step.wakeAt !== undefined || hasSignal(step));
 }
 
 /**
@@ -104,15 +138,19 @@ function needsTimer(run) {
  * @param {RunRecord} run
  */
 export function restoreTimer(run) {
-  if (readTimer() === undefined && needsTimer(run)) scheduleTurn(Date.now());
+  if (readTimer() === undefined && needsTimer(run)) scheduleTurn(run, Date.now());
+}
+
+/** @param {RunRecord} run */
+export function isStalled(run, timer = readTimer()) {
+  return run.stall !== undefined || (timer === undefined ? needsTimer(run) : timer.dueAt === undefined && isActive(run));
 }
 
 /** @param {RunRecord} run */
 export function statusOf(run) {
   const timer = readTimer();
   const isDeadLetter = timer !== undefined && timer.dueAt === undefined;
-  const isStalled = timer === undefined ? needsTimer(run) : isDeadLetter && !isFinished(run);
-  return { ...summaryOf(run), steps: readSteps(), ...(isStalled && { stalled: true }), ...(isDeadLetter && { deadLetter: true }) };
+  return { ...summaryOf(run), steps: readSteps(), ...(isStalled(run, timer) && { stalled: true }), ...(isDeadLetter && { deadLetter: true }) };
 }
 
 /**
@@ -122,86 +160,54 @@ export function statusOf(run) {
  */
 export function writeRun(run) {
   run.updatedAt = Date.now();
+  if (run.stall !== undefined) run.stall.at = run.updatedAt;
   state.setJson(RUN, run);
   publish("status", JSON.stringify(summaryOf(run)));
 }
 
-/** @param {number | undefined} time The time of the next turn, or undefined if only a signal can cause one. */
-export function scheduleTurn(time) {
-  if (time === undefined) timers.cancel(PREFIX);
-  else timers.set(PREFIX, time > Date.now() ? { at: time } : { after: 0 }, TURN_METHOD);
+/**
+ * @param {RunRecord | undefined} run
+ * @param {number} time The time of the next turn, or Infinity if only a signal or a reply can cause one.
+ */
+export function scheduleTurn(run, time) {
+  if (time === Infinity) timers.cancel(PREFIX);
+  else timers.set(PREFIX, time > Date.now() ? { at: time } : { after: 0 }, run?.compensating ? COMPENSATE_METHOD : TURN_METHOD);
 }
 
 /**
- * Ends a run, and removes everything that could resume it.
+ * Gives a run its final status, and schedules its compensations. A failed run keeps all that a resume needs.
  *
  * @param {RunRecord} run
- * @param {{ status: "completed" | "failed" | "cancelled", error?: string }} end
- * @param {number | undefined} retention Milliseconds until the object is erased.
+ * @param {{ status: RunRecord["status"], error?: string }} end
+ * @param {number} retention Milliseconds until the object is erased, or Infinity.
  */
 export function finishRun(run, end, retention) {
-  for (const step of readSteps()) if (!isFinished(step)) finishStep(step, "cancelled");
-  for (const { key } of rowsUnder(SIGNALS)) state.delete(key);
-  state.delete(SIGNAL_COUNTS);
-  delete run.stepIndex;
-  writeRun(Object.assign(run, end));
-  scheduleTurn(retention === undefined ? undefined : Date.now() + retention);
-}
-
-/** @param {string} name */
-function oldestSignal(name) {
-  const prefix = `${SIGNALS}${name}/`;
-  const keyBytes = encode(prefix).length + SIGNAL_DIGITS;
-  // The prefix also matches longer names, such as "order/paid" for "order". Without those, one row is enough.
-  for (const limit of [1, Infinity]) {
-    for (const row of state.scan({ prefix, limit })) if (row.key.length === keyBytes) return row;
+  for (const field of ["stepIndex", "pending", "stall", "compensating"]) Reflect.deleteProperty(run, field);
+  for (const step of readSteps().filter((one) => !isFinished(one))) {
+    if (step.kind === "compensation" && end.status !== "completed") run.compensating = true;
+    else if (end.status !== "failed") finishStep(run, step, "cancelled", 0);
   }
-  return undefined;
+  if (end.status !== "failed") signals.clear();
+  writeRun(Object.assign(run, end));
+  scheduleTurn(run, Date.now() + (run.compensating ? 0 : retention));
 }
 
 /**
- * Times out the current wait if its turn is overdue, so that it cannot take a signal that arrives now.
+ * Ends the sleeps and waits whose turn is overdue, so that a signal or a reply that arrives now comes after them. Returns
+ * whether there were any.
  *
- * @param {RunRecord} run
+ * @param {RunRecord} run An unfinished run.
  */
-export function expireWait(run) {
-  if (run.status !== "waiting" || run.stepIndex === undefined) return;
-  const step = readStep(run.stepIndex);
-  if ((step.wakeAt ?? Infinity) > Date.now() || oldestSignal(step.name) !== undefined) return;
-  finishStep(Object.assign(step, { timedOut: true }), "completed");
+export function expireWaits(run) {
+  if (run.status === "sleeping") return false;
+  const [pending, now] = [pendingSteps(run), Date.now()];
+  const overdue = pending.filter(({ kind, wakeAt = Infinity }) => (kind === "sleep" || kind === "wait") && wakeAt <= now);
+  if (overdue.length === 0 || pending.some(hasSignal)) return false;
+  const rowCount = readSteps().length;
+  for (const step of overdue.sort((one, other) => Number(one.wakeAt) - Number(other.wakeAt))) {
+    finishStep(run, Object.assign(step, step.kind === "wait" && { timedOut: true }), "completed", rowCount);
+  }
   writeRun(Object.assign(run, { status: "running" }));
-  scheduleTurn(Date.now());
-}
-
-/** @returns {{ received: number, taken: number }} */
-const readSignalCounts = () => state.getJson(SIGNAL_COUNTS) ?? { received: 0, taken: 0 };
-
-export function countPendingSignals() {
-  const { received, taken } = readSignalCounts();
-  return received - taken;
-}
-
-/**
- * @param {string} name
- * @param {Uint8Array} json
- */
-export function appendSignal(name, json) {
-  const { received, taken } = readSignalCounts();
-  state.set(`${SIGNALS}${name}/${padded(received, SIGNAL_DIGITS)}`, json);
-  state.setJson(SIGNAL_COUNTS, { received: received + 1, taken });
-}
-
-/**
- * Removes the oldest signal of a name, and returns its JSON.
- *
- * @param {string} name
- * @returns {Uint8Array | undefined}
- */
-export function takeSignal(name) {
-  const oldest = oldestSignal(name);
-  if (oldest === undefined) return undefined;
-  const { received, taken } = readSignalCounts();
-  state.delete(oldest.key);
-  state.setJson(SIGNAL_COUNTS, { received, taken: taken + 1 });
-  return oldest.value;
+  scheduleTurn(run, now);
+  return true;
 }

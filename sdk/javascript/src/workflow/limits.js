@@ -4,7 +4,7 @@ import { stringify } from "../class/encoding.js";
 import { Invalid } from "../failure.js";
 import { encode } from "../utf8.js";
 
-export const SETTINGS = { timeout: "15m", limits: { deadline_ms: 30_000, changes: 3000 } };
+export const SETTINGS = { timeout: "15m", limits: { deadline_ms: 30_000, changes: 4000 } };
 
 export const RETRIES_DEFAULT = 5;
 export const BACKOFF_MS_DEFAULT = 1000;
@@ -12,9 +12,11 @@ export const MAX_BACKOFF_MS_DEFAULT = 5 * 60_000;
 export const TIMEOUT_MS_DEFAULT = 10 * 60_000;
 export const TIMEOUT_MS_MAX = 14 * 60_000;
 export const DEFERRALS_MAX = 20;
+export const CALL_TIMEOUT_MS_DEFAULT = 10 * 60_000;
 
 export const STEPS_MAX = 1000;
 export const WAITS_PER_TURN_MAX = 100;
+export const STARTS_PER_TURN_MAX = 100;
 export const NAME_CHARACTERS_MAX = 128;
 export const ERROR_CHARACTERS_MAX = 2000;
 export const VALUE_BYTES_MAX = 1024 * 1024;

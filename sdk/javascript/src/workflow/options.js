@@ -5,9 +5,8 @@ import { Invalid } from "../failure.js";
 import { wellFormed } from "../well-formed.js";
 import { BACKOFF_MS_DEFAULT, MAX_BACKOFF_MS_DEFAULT, NAME_CHARACTERS_MAX, RETRIES_DEFAULT, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from "./limits.js";
 
-/** @typedef {{ retries: number, backoff: number, maxBackoff: number, timeout: number }} RetryPolicy */
+/** @typedef {{ retries: number, backoff: number, maxBackoff: number, timeout: number, hasOwnRetries?: boolean }} RetryPolicy */
 
-/** @type {RetryPolicy} */
 const DEFAULT_POLICY = { retries: RETRIES_DEFAULT, backoff: BACKOFF_MS_DEFAULT, maxBackoff: MAX_BACKOFF_MS_DEFAULT, timeout: TIMEOUT_MS_DEFAULT };
 
 /**
@@ -45,13 +44,13 @@ export function policyOf(options, label) {
   const { retries = RETRIES_DEFAULT } = given;
   if (typeof retries === "object" && retries !== null) throw new TypeError(`the retries of ${label} must be a whole number, not an object: write { retries: 3, backoff: "1s" }`);
   if (typeof retries !== "number" || retries < 0 || Math.floor(retries) !== retries) throw new RangeError(`the retries of ${label} must be a whole number or Infinity, got ${retries}`);
-  const duration = (/** @type {keyof RetryPolicy} */ name) => millisecondsOf(given[name] ?? DEFAULT_POLICY[name], `the ${name} of ${label}`);
+  const duration = (/** @type {keyof typeof DEFAULT_POLICY} */ name) => millisecondsOf(given[name] ?? DEFAULT_POLICY[name], `the ${name} of ${label}`);
   const timeout = duration("timeout");
   if (timeout === 0 || timeout > TIMEOUT_MS_MAX) {
     throw new RangeError(`the timeout of ${label} must be between 1 ms and ${TIMEOUT_MS_MAX / 60_000} minutes. To wait longer, use step.sleep or step.waitFor`);
   }
   const backoff = duration("backoff");
-  return { retries, backoff, maxBackoff: given.maxBackoff === undefined ? Math.max(backoff, MAX_BACKOFF_MS_DEFAULT) : duration("maxBackoff"), timeout };
+  return { retries, backoff, maxBackoff: given.maxBackoff === undefined ? Math.max(backoff, MAX_BACKOFF_MS_DEFAULT) : duration("maxBackoff"), timeout, hasOwnRetries: given.retries !== undefined };
 }
 
 /**
@@ -69,10 +68,10 @@ export function wakeTime(delay, subject) {
 }
 
 /**
- * @param {unknown} options The options of `step.waitFor`.
+ * @param {unknown} options The options of `step.waitFor` or `step.call`.
  * @param {string} label
  */
-export function timeoutTime(options, label) {
-  const { timeout = Infinity } = checkedOptions(options ?? {}, ["timeout"], label);
+export function timeoutTime(options, label, fallback = Infinity) {
+  const { timeout = fallback } = checkedOptions(options ?? {}, ["timeout"], label);
   return timeout === Infinity ? undefined : wakeTime(timeout, `the timeout of ${label}`);
 }

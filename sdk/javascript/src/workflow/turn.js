@@ -1,324 +1,378 @@
-// One turn of a run: replays `run` from the journal, executes at most one step body, and schedules the next turn.
+// One turn of a run: advances the steps that `run` awaits, executes at most one body, and schedules the next turn.
 
-import { currentCall } from "../call.js";
-import { Failed } from "../failure.js";
-import { lastTimeoutId, pendingTimeoutIds } from "../web/timeouts.js";
-import { Attempt } from "./attempt.js";
-import { StepError, errorText, isBug, logFailure } from "./errors.js";
+import { Failed, Failure } from "../failure.js";
+import { log } from "../log.js";
+import { place } from "../place.js";
+import { pendingTimeouts } from "../web/timeouts.js";
+import { Attempt, stallStep } from "./attempt.js";
+import { sendCall } from "./calls.js";
+import { StepError, errorText, isBug, isRejection, logFailure } from "./errors.js";
 import * as journal from "./journal.js";
-import { STEPS_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
-import { checkedName, policyOf, timeoutTime, wakeTime } from "./options.js";
+import { STARTS_PER_TURN_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
+import { labelOf } from "./replay.js";
+import * as signals from "./signals.js";
 
 /** @typedef {import("./journal.js").StepRecord} StepRecord */
-/** @typedef {StepRecord["kind"]} Kind */
+/** @typedef {import("./journal.js").Stall} Stall */
+/** @typedef {import("./replay.js").StepRequest} StepRequest */
+/** @typedef {StepRequest & { row: StepRecord }} StartedStep */
+/** @typedef {{ pending: StepRequest[], until: number }} Suspension */
+/** @typedef {Suspension | { stall: Stall } | { result: Uint8Array | undefined } | { error: unknown } | { isCompensated: true }} Outcome */
 
-/**
- * The end of a turn. A `rejection` commits nothing.
- *
- * @typedef {{ suspendedAt: StepRecord | undefined, until: number | undefined } | { result: unknown } | { error: unknown } | { rejection: unknown }} Outcome
- */
+const AWAIT_ADVICE = "await every step, and combine steps with Promise.all or Promise.race";
 
-const METHODS = { do: "step.do", sleep: "step.sleep", wait: "step.waitFor" };
+/** @type {(code: Stall["code"], message: string) => { stall: Stall }} */
+const stall = (code, message) => ({ stall: { code, message } });
 
-/** @type {(kind: Kind, name: string) => string} */
-const labelOf = (kind, name) => `${METHODS[kind]}("${name}")`;
-
-/** @type {(name: string, count: number) => string} */
-const identityOf = (name, count) => `${count}:${name}`;
-
-/** Stops the caller without an exception, so that no `catch` or `finally` block runs. */
-const never = () => new Promise(() => {});
+/** @type {(step: StepRequest) => boolean} A resume sets a step without a body to `retrying` too. */
+const needsStart = ({ row, body }) => row === undefined || (body === undefined && row.status === "retrying");
 
 export class Turn {
   #session;
   #run;
-  /** The stored steps, by name and count. */
-  #steps = new Map(journal.readSteps().map((step) => [identityOf(step.name, step.count), step]));
-  /** @type {Map<string, number>} The number of steps of each name that this replay has reached. */
-  #counts = new Map();
-  /** @type {string | undefined} The label of the step that `run` is awaiting. */
-  #current;
-  /** @type {Attempt | undefined} */
-  #attempt;
+  #replay;
+  #call;
+  #skipsUnreached;
   /** True once the turn has written something that a discard or a rejection would lose. */
   #hasWritten = false;
-  /** The number of sleeps and waits that this turn has completed. */
+  /** The numbers of steps that this turn has started, and of sleeps and waits that it has completed. */
+  #starts = 0;
   #waits = 0;
-  /** The IDs of the timeouts that the step's body has set. */
-  #bodyTimeouts = { after: 0, last: 0 };
-  /** @type {Outcome | undefined} */
-  #outcome;
-  #onOutcome = () => {};
 
   /**
    * @param {import("../class/session.js").Session} session
-   * @param {import("./journal.js").RunRecord} run An unfinished run.
+   * @param {import("./journal.js").RunRecord} run An active run.
+   * @param {import("./replay.js").Replay} replay
    */
-  constructor(session, run) {
+  constructor(session, run, replay) {
     this.#session = session;
     this.#run = run;
+    this.#replay = replay;
+    this.#skipsUnreached = run.skipUnreached === true;
+    delete run.skipUnreached;
+    this.#call = replay.series.join();
+    this.#call.guard = (subject) => replay.expectBody(subject);
+    session.guard = () => replay.expectBody("the object's state, timers, messages, queries, events and sockets");
   }
 
   /**
-   * @param {(step: object, ...input: unknown[]) => unknown} run
-   * @param {number | undefined} retention
-   */
-  async execute(run, retention) {
-    const input = journal.readInput();
-    this.#session.guard = () => this.#expectBody("the object's state, timers, messages, queries, events and sockets");
-    const call = currentCall();
-    if (call !== undefined) call.guard = (subject) => this.#expectBody(subject);
-    await new Promise((resolve) => {
-      this.#onOutcome = () => resolve(undefined);
-      new Promise((start) => start(run(this.#stepApi(), ...input))).then(
-        (result) => (this.#current === undefined ? this.#end({ result }) : this.#misuse(`run returned before ${this.#current} had finished: await every step`)),
-        (error) => this.#onError(error),
-      );
-    });
-    this.#attempt?.abandon();
-    if (call !== undefined) this.#checkTimeouts(pendingTimeoutIds(call));
-    this.#store(/** @type {Outcome} */ (this.#outcome), retention);
-  }
-
-  /**
-   * Fails the run, unless a deploy could fix the error and the run has steps that a new run would repeat.
+   * Returns the reason if the run has failed or stalled.
    *
+   * @param {number} retention
+   */
+  async execute(retention) {
+    let outcome;
+    while (outcome === undefined) {
+      await this.#replay.catchUp();
+      outcome = await (this.#run.compensating ? this.#compensate() : this.#advance());
+    }
+    this.#session.guard = undefined;
+    this.#session.isStale = !("until" in outcome);
+    return this.#store(outcome, retention);
+  }
+
+  /** @returns {Outcome | undefined | Promise<Outcome | undefined>} Undefined if a step has changed, and the turn continues. */
+  #advance() {
+    const replay = this.#replay;
+    if (replay.stall !== undefined) return { stall: replay.stall };
+    if (replay.end !== undefined) return "error" in replay.end ? this.#endWithError(replay.end.error) : this.#endWithResult(replay.end.result);
+    const pending = [...replay.pending.keys()];
+    const problem = this.#findMissingAwait(pending) ?? this.#findStalledStep(pending);
+    if (problem !== undefined) return problem;
+
+    if (replay.markers.length > 0 || pending.some((step) => needsStart(step) || step.body !== undefined)) {
+      const divergence = this.#checkJournal();
+      if (divergence !== undefined) return divergence;
+    }
+    this.#storeMarkers();
+    const unstarted = pending.filter(needsStart);
+    for (const step of unstarted) {
+      if (this.#starts++ === STARTS_PER_TURN_MAX) return { pending, until: 0 };
+      this.#start(step);
+    }
+    const started = /** @type {StartedStep[]} */ (pending);
+    if (this.#completeWait(started)) return ++this.#waits === WAITS_PER_TURN_MAX ? { pending, until: 0 } : undefined;
+    return this.#findStalledStep(started) ?? this.#checkCalls(started) ?? this.#advanceBodies(started);
+  }
+
+  /** @returns {Outcome | undefined | Promise<Outcome | undefined>} */
+  #compensate() {
+    const replay = this.#replay;
+    const registered = new Set(replay.compensations.map(({ row }) => row));
+    const lost = replay.rows.filter((row) => row.kind === "compensation" && !journal.isFinished(row) && !registered.has(row));
+    // A compensation may read variables that only the whole replay assigns.
+    const [missing] = [...lost, ...replay.unreached];
+    if (missing !== undefined && !this.#skipsUnreached) return replay.stall ? { stall: replay.stall } : this.#divergence(missing);
+    for (const row of lost) this.#finish(Object.assign(row, { skipped: true }), "cancelled");
+    this.#skipUnreached();
+    const next = replay.compensations.filter(({ row }) => row !== undefined && !journal.isFinished(row)).slice(-1);
+    if (next.length === 0) return { isCompensated: true };
+    return this.#findStalledStep(next) ?? this.#advanceBodies(/** @type {StartedStep[]} */ (next));
+  }
+
+  /**
    * @param {unknown} error Thrown by `run`.
+   * @returns {Outcome}
    */
-  #onError(error) {
-    if (!isBug(error) || this.#steps.size === 0 || this.#current !== undefined) return this.#end({ error });
-    if (!this.#hasWritten) logFailure(`a turn of ${JSON.stringify(this.#session.key)}`, error);
-    this.#stall(`run threw ${errorText(error)}. Deploy a fix or roll back, and then retry the timer`);
+  #endWithError(error) {
+    const isDecision = error instanceof Failure || error instanceof StepError;
+    if (!isDecision && (this.#session.definition.isStrict || (isBug(error) && this.#replay.rows.length > 0))) {
+      if (this.#run.stall === undefined) logFailure(`a turn of ${JSON.stringify(this.#session.key)}`, error);
+      return stall("bug", `run threw ${errorText(error)}`);
+    }
+    // The rows are not marked as skipped, because a resume must reach them.
+    return this.#findDivergence() ?? { error };
   }
 
   /**
-   * Makes the timer a dead letter. If that would lose writes, commits them and leaves the rejection to the next turn.
-   *
-   * @param {string} message
+   * @param {unknown} result
+   * @returns {Outcome}
    */
-  #stall(message) {
-    if (this.#hasWritten) this.#suspend(undefined, Date.now());
-    else this.#end({ rejection: new Failed(message) });
+  #endWithResult(result) {
+    const pending = [...this.#replay.pending.keys()];
+    const [forgotten] = [...this.#replay.unawaited, ...pending.filter(needsStart)];
+    if (forgotten !== undefined) return stall("mistake", `run returned without awaiting ${labelOf(forgotten)}: ${AWAIT_ADVICE}`);
+    let json;
+    try {
+      if (result !== undefined) json = encodeValue(result, "the result of run");
+    } catch (error) {
+      return stall("mistake", errorText(error));
+    }
+    const unfinished = pending.find(({ body }) => body !== undefined);
+    if (unfinished !== undefined) this.#warn(`returned before ${labelOf(unfinished)} had finished, which is cancelled`);
+    return this.#checkJournal() ?? { result: json };
   }
 
   /**
-   * Fails a run that relies on `setTimeout` to end a sleep or a wait.
+   * Stalls if the code awaits a step while it ignores an earlier one, such as the wait for an approval.
    *
-   * @param {number[]} pending
+   * @param {StepRequest[]} pending
    */
-  #checkTimeouts(pending) {
-    const step = this.#outcome !== undefined && "suspendedAt" in this.#outcome ? this.#outcome.suspendedAt : undefined;
-    if (step?.status !== "sleeping" && step?.status !== "waiting") return;
-    const { after, last } = this.#bodyTimeouts;
-    if (pending.every((id) => id > after && id <= last)) return;
-    this.#misuse(`a setTimeout in run cannot fire during ${this.#current}, because the run leaves memory: use step.sleep, or the timeout option of a step`);
+  #findMissingAwait(pending) {
+    const { unawaited } = this.#replay;
+    const ignored = pending.find((step) => unawaited.has(step));
+    const later = ignored && pending.slice(pending.indexOf(ignored)).find((step) => !unawaited.has(step));
+    return later && stall("mistake", `${labelOf(later)} started without awaiting ${labelOf(ignored)}: ${AWAIT_ADVICE}`);
+  }
+
+  /** @param {StepRequest[]} pending */
+  #findStalledStep(pending) {
+    const found = pending.map(({ row }) => row && journal.stallOf(row)).find(Boolean);
+    return found && { stall: found };
+  }
+
+  /** The journal check. Returns a stall, or else marks the unreached rows as skipped. */
+  #checkJournal() {
+    const divergence = this.#findDivergence();
+    if (divergence === undefined) this.#skipUnreached();
+    return divergence;
+  }
+
+  #findDivergence() {
+    const { unreached, rows } = this.#replay;
+    if (unreached.size === 0 || this.#skipsUnreached) return undefined;
+    const requiresAll = this.#session.definition.isStrict || this.#run.hasStalled;
+    const firstRequired = requiresAll ? 0 : Math.min(...rows.filter(({ status }) => status === "failed").map(journal.firstIndexAfter));
+    const missing = [...unreached].find(({ index }) => index >= firstRequired);
+    return missing && this.#divergence(missing);
+  }
+
+  /** @param {StepRecord} missing */
+  #divergence(missing) {
+    const advice = "Deploy the version that ran it, guard a change with step.patched, cancel the run, or resume it with --skip-unreached";
+    return stall("diverged", `the journal has ${labelOf(missing)}, but this version does not reach it. ${advice}`);
+  }
+
+  #skipUnreached() {
+    const { unreached } = this.#replay;
+    const [first] = unreached;
+    if (first !== undefined) this.#warn(`continues without reaching ${unreached.size} stored step(s), such as ${labelOf(first)}`);
+    for (const row of unreached) this.#write(Object.assign(row, { skipped: true }));
+    unreached.clear();
   }
 
   /**
-   * Returns the running attempt, or throws outside of a step's body.
-   *
-   * @param {string} subject
+   * @param {StepRequest} step
+   * @returns {StepRecord}
    */
-  #expectBody(subject) {
-    if (this.#attempt?.isOpen) return this.#attempt;
-    throw new Error(`${subject} can be used only inside the body of step.do, because the rest of run is replayed in every turn: move this code into a step, and await it there`);
+  #rowOf(step) {
+    const { name, count, kind } = step;
+    const { rows } = this.#replay;
+    if (step.row === undefined) rows.push((step.row = { index: rows.length, name, count, kind, status: "waiting", attempts: 0, startedAt: Date.now() }));
+    return step.row;
+  }
+
+  #storeMarkers() {
+    for (const marker of this.#replay.markers.splice(0)) {
+      if (marker.kind === "patch") this.#finish(this.#rowOf(marker), "completed");
+      else this.#write(this.#rowOf(marker));
+    }
+  }
+
+  /** @param {StepRequest} step */
+  #start(step) {
+    const [row, { kind, wakeAt }] = [this.#rowOf(step), step];
+    if (step.body !== undefined) return this.#startAttempt(row);
+    Object.assign(row, { status: kind === "sleep" ? "sleeping" : "waiting" }, wakeAt !== undefined && { wakeAt });
+    this.#write(row);
+    if (step.call !== undefined) sendCall(this.#run, row, step.call);
+  }
+
+  /** @param {StepRecord} row */
+  #startAttempt(row) {
+    delete row.wakeAt;
+    delete row.stall;
+    if (row.kind === "compensation" && row.attempts === 0) row.startedAt = Date.now();
+    this.#write(Object.assign(row, { status: "running", attempts: row.attempts + 1 }));
+  }
+
+  /**
+   * Completes the wait with the oldest signal, or else the sleep or wait that was due first. Returns whether there was one.
+   *
+   * @param {StartedStep[]} pending
+   */
+  #completeWait(pending) {
+    let signalled, due;
+    for (const { row } of pending.filter(({ kind }) => kind === "wait" || kind === "sleep")) {
+      const signal = row.kind === "wait" ? signals.oldest(row.name) : undefined;
+      if (signal !== undefined && signal.number < (signalled?.signal.number ?? Infinity)) signalled = { row, signal };
+      if ((row.wakeAt ?? Infinity) < (due?.wakeAt ?? Date.now() + 1)) due = row;
+    }
+    const row = signalled?.row ?? due;
+    if (row === undefined) return false;
+    if (signalled !== undefined) journal.writeOutput(row.index, signals.take(signalled.signal));
+    else if (row.kind === "wait") row.timedOut = true;
+    this.#finish(row, "completed");
+    return true;
+  }
+
+  /**
+   * Stalls if a call has timed out, because its outcome is unknown.
+   *
+   * @param {StartedStep[]} pending
+   */
+  #checkCalls(pending) {
+    for (const { row, wakeAt } of pending.filter(({ kind }) => kind === "call")) {
+      if (row.wakeAt === undefined && wakeAt !== undefined) this.#write(Object.assign(row, { wakeAt }));
+      if ((row.wakeAt ?? Infinity) > Date.now()) continue;
+      return stall("timeout", `${labelOf(row)} has no reply yet: see \`shardloom messages ${row.target?.workload} --dead-letters\`. A late reply continues the run`);
+    }
+    return undefined;
+  }
+
+  /**
+   * Runs a body, or prepares the next one, or suspends the run until a step is due.
+   *
+   * @param {StartedStep[]} pending
+   * @returns {Promise<Outcome | undefined>}
+   */
+  async #advanceBodies(pending) {
+    const bodies = pending.filter(({ body }) => body !== undefined);
+    const running = bodies.find(({ row }) => row.status === "running");
+    if (running !== undefined) return this.#hasWritten ? { pending, until: 0 } : this.#runBody(running);
+    for (const { row } of bodies) if ((row.wakeAt ?? 0) <= Date.now()) this.#startAttempt(row);
+    if (bodies.length === 0 && pendingTimeouts(this.#call).some((timeout) => !timeout.isInStep)) {
+      return stall("mistake", `a setTimeout in run cannot fire during ${pending.map(labelOf)[0]}, because the run leaves memory: use step.sleep, or the timeout option of a step`);
+    }
+    return { pending, until: Math.min(...pending.map(({ row }) => (row.status === "running" ? 0 : (row.wakeAt ?? Infinity)))) };
+  }
+
+  /** @param {StartedStep} step */
+  async #runBody(step) {
+    const replay = this.#replay;
+    const attempt = (replay.attempt = new Attempt(this.#session, step));
+    let isInterrupted = false;
+    const interruption = new Promise((resolve) => {
+      replay.onChange = () => {
+        isInterrupted ||= attempt.isOpen;
+        attempt.abandon();
+        if (isInterrupted) resolve(undefined);
+      };
+    });
+    const status = await Promise.race([interruption, attempt.run()]);
+    this.#hasWritten = true;
+    if (status !== undefined) this.#finish(step.row, status);
+    if (!isInterrupted) return undefined;
+    if (replay.end !== undefined && "result" in replay.end) replay.stop(`run returned without awaiting ${labelOf(step)}: ${AWAIT_ADVICE}`);
+    // Otherwise the next turn would run the body again, only to find the same mistake.
+    if (replay.stall !== undefined) stallStep(step.row, replay.stall);
+    return undefined;
+  }
+
+  /** @param {StepRecord} row */
+  #write(row) {
+    this.#hasWritten = true;
+    journal.writeStep(row);
+  }
+
+  /**
+   * @param {StepRecord} row
+   * @param {"completed" | "failed" | "cancelled"} status
+   */
+  #finish(row, status) {
+    this.#hasWritten = true;
+    journal.finishStep(this.#run, row, status, this.#replay.rows.length);
+  }
+
+  /** @param {string} text */
+  #warn(text) {
+    log.warn?.(`the run of ${JSON.stringify(this.#session.key)} ${text}`, "workflow");
   }
 
   /**
    * @param {Outcome} outcome
-   * @param {number | undefined} retention
-   * @returns {void}
+   * @param {number} retention
    */
   #store(outcome, retention) {
-    if ("rejection" in outcome) throw outcome.rejection;
-    if ("suspendedAt" in outcome) {
-      const { suspendedAt: step, until } = outcome;
-      this.#run.status = step?.status === "sleeping" || step?.status === "waiting" ? step.status : "running";
-      if (step !== undefined) this.#run.stepIndex = step.index;
-      journal.writeRun(this.#run);
-      return journal.scheduleTurn(until);
+    const run = this.#run;
+    for (const row of this.#replay.reachedAgain.splice(0)) {
+      delete row.skipped;
+      this.#write(row);
     }
-    if ("error" in outcome) {
-      logFailure(`the run of ${JSON.stringify(this.#session.key)}`, outcome.error);
-      return journal.finishRun(this.#run, { status: "failed", error: errorText(outcome.error) }, retention);
+    // A failure, or the cancellation of a stalled run, must find the last compensations.
+    if (!run.compensating && this.#replay.unreached.size === 0) this.#storeMarkers();
+    if ("stall" in outcome) return this.#storeStall(outcome.stall);
+    if (!run.compensating) run.version = place().version;
+    if ("until" in outcome) return void this.#suspend(outcome);
+    if ("isCompensated" in outcome) return void journal.finishRun(run, { status: run.status }, retention);
+    if ("result" in outcome) {
+      if (outcome.result !== undefined) journal.writeResult(outcome.result);
+      return void journal.finishRun(run, { status: "completed" }, retention);
     }
-    let json;
-    try {
-      if (outcome.result !== undefined) json = encodeValue(outcome.result, "the result of run");
-    } catch (error) {
-      return this.#store({ error }, retention);
-    }
-    if (json !== undefined) journal.writeResult(json);
-    journal.finishRun(this.#run, { status: "completed" }, retention);
-  }
-
-  /** @param {Outcome} outcome */
-  #end(outcome) {
-    this.#outcome ??= outcome;
-    this.#onOutcome();
+    logFailure(`the run of ${JSON.stringify(this.#session.key)}`, outcome.error);
+    journal.finishRun(run, { status: "failed", error: errorText(outcome.error) }, retention);
+    this.#session.current().outcome = isRejection(outcome.error) ? "rejected" : "failed";
+    return run.error;
   }
 
   /**
-   * Fails the run, even if it catches the returned error or is about to be suspended.
+   * Stores a new stall. The next turn finds the same one, and makes the timer a dead letter.
    *
-   * @param {string} message
+   * @param {Stall} stall
    */
-  #misuse(message) {
-    const error = new Error(message);
-    if (this.#outcome !== undefined && "suspendedAt" in this.#outcome) this.#outcome = undefined;
-    this.#end({ error });
-    return error;
+  #storeStall({ code, message }) {
+    const [run, { version }] = [this.#run, place()];
+    const isKnown = run.stall?.code === code && run.version === version;
+    if (isKnown && !this.#hasWritten) throw new Failed(`${message}. Fix the cause, and run \`shardloom workflow resume\``);
+    journal.writeRun(Object.assign(run, { stall: { code, message: errorText(message) }, hasStalled: true, version }));
+    journal.scheduleTurn(run, 0);
+    this.#session.current().outcome = "stalled";
+    return message;
   }
 
-  /**
-   * @param {StepRecord | undefined} step
-   * @param {number | undefined} until
-   */
-  #suspend(step, until) {
-    this.#end({ suspendedAt: step, until });
-  }
-
-  /** Returns the first argument of `run`. */
-  #stepApi() {
-    const running = (/** @type {string} */ subject) => this.#expectBody(subject).step;
-    const { id } = this.#run;
-    return {
-      get key() {
-        const { name, count } = running("step.key");
-        return `${id}:${encodeURIComponent(name)}:${count}`;
-      },
-      get attempt() {
-        return running("step.attempt").attempts;
-      },
-      /** @type {(name: unknown, ...rest: unknown[]) => Promise<unknown>} */
-      do: (given, ...rest) => {
-        const name = checkedName(given, "step");
-        const [options, body] = rest.length > 1 ? rest : [undefined, ...rest];
-        const label = labelOf("do", name);
-        if (typeof body !== "function") throw new TypeError(`the last argument of ${label} must be a function, as in step.do("${name}", () => work())`);
-        const policy = policyOf(options, label);
-        return this.#step("do", name, (step) => this.#advanceDo(step, policy, () => body()));
-      },
-      /** @type {(name: unknown, duration: unknown) => Promise<unknown>} */
-      sleep: (given, duration) => {
-        const name = checkedName(given, "step");
-        const wakeAt = wakeTime(duration, `the second argument of ${labelOf("sleep", name)}`);
-        return this.#step("sleep", name, (step) => this.#advanceWait(step, wakeAt));
-      },
-      /** @type {(name: unknown, options: unknown) => Promise<unknown>} */
-      waitFor: (given, options) => {
-        const name = checkedName(given, "signal");
-        const wakeAt = timeoutTime(options, labelOf("wait", name));
-        return this.#step("wait", name, (step) => this.#advanceWait(step, wakeAt));
-      },
-    };
-  }
-
-  /**
-   * Starts a step. The promise settles only if the step finishes in this turn or has finished before.
-   *
-   * @param {Kind} kind
-   * @param {string} name
-   * @param {(step: StepRecord) => unknown} advance Finishes an unfinished step, or suspends the turn.
-   */
-  #step(kind, name, advance) {
-    const label = labelOf(kind, name);
-    if (this.#current !== undefined) {
-      throw this.#misuse(`${label} started before ${this.#current} had finished. Steps run one at a time and cannot be nested: await each one, and do concurrent work inside one step`);
-    }
-    this.#current = label;
-    return this.#settle(kind, name, advance);
-  }
-
-  /**
-   * @param {Kind} kind
-   * @param {string} name
-   * @param {(step: StepRecord) => unknown} advance
-   */
-  async #settle(kind, name, advance) {
-    // A second step in the same expression must be detected before this one has any effect.
-    await undefined;
-    let step, output;
-    try {
-      step = this.#outcome === undefined ? this.#find(kind, name) : undefined;
-      if (step !== undefined && !journal.isFinished(step)) await advance(step);
-      if (step?.status === "completed") output = journal.readOutput(step.index);
-    } catch (rejection) {
-      // The host has rejected a write to the journal. `run` must not continue without it.
-      this.#end({ rejection });
-    }
-    if (step === undefined || this.#outcome !== undefined) return never();
-    this.#current = undefined;
-    if (step.status !== "completed") throw new StepError(name, step.error ?? step.status);
-    return output;
-  }
-
-  /**
-   * Returns the next step of a name. A new one has no row yet. Ends the turn if the step cannot run.
-   *
-   * @param {Kind} kind
-   * @param {string} name
-   * @returns {StepRecord | undefined}
-   */
-  #find(kind, name) {
-    const count = this.#counts.get(name) ?? 0;
-    this.#counts.set(name, count + 1);
-    const stored = this.#steps.get(identityOf(name, count));
-    if (stored?.kind === kind) return stored;
-    if (stored !== undefined) {
-      this.#stall(`the journal has ${labelOf(stored.kind, name)} where this version calls ${labelOf(kind, name)}: give the step a new name, or deploy the version that ran it, and then retry the timer`);
-      return undefined;
-    }
-    if (this.#steps.size >= STEPS_MAX) {
-      this.#misuse(`${labelOf(kind, name)} exceeds the limit of ${STEPS_MAX} steps in a run: do more work in each step, or continue in a run with another key`);
-      return undefined;
-    }
-    /** @type {StepRecord} A new step is due for its first attempt, or has yet to start waiting. */
-    const step = { index: this.#steps.size, name, count, kind, status: "retrying", attempts: 0, startedAt: Date.now() };
-    this.#steps.set(identityOf(name, count), step);
-    return step;
-  }
-
-  /**
-   * @param {StepRecord} step
-   * @param {import("./options.js").RetryPolicy} policy
-   * @param {() => unknown} body
-   */
-  async #advanceDo(step, policy, body) {
-    const now = Date.now();
-    if (step.status === "retrying") {
-      if ((step.wakeAt ?? now) > now) return this.#suspend(step, step.wakeAt);
-      delete step.wakeAt;
-      journal.writeStep(Object.assign(step, { status: "running", attempts: step.attempts + 1 }));
-      return this.#suspend(step, now);
-    }
-    if (this.#hasWritten) return this.#suspend(step, now);
-    this.#hasWritten = true;
-    this.#attempt = new Attempt(this.#session, step, policy);
-    const after = lastTimeoutId();
-    await this.#attempt.run(body);
-    this.#bodyTimeouts = { after, last: lastTimeoutId() };
-    if (!journal.isFinished(step)) this.#suspend(step, step.wakeAt);
-  }
-
-  /**
-   * Advances a sleep, or a wait for a signal.
-   *
-   * @param {StepRecord} step
-   * @param {number | undefined} wakeAt Applies only to a new step.
-   */
-  #advanceWait(step, wakeAt) {
-    const isNew = step.status === "retrying";
-    if (isNew) Object.assign(step, { status: step.kind === "sleep" ? "sleeping" : "waiting" }, wakeAt !== undefined && { wakeAt });
-    const signal = step.kind === "wait" ? journal.takeSignal(step.name) : undefined;
-    if (signal === undefined && (step.wakeAt ?? Infinity) > Date.now()) {
-      if (isNew) journal.writeStep(step);
-      return this.#suspend(step, step.wakeAt);
-    }
-    if (signal !== undefined) journal.writeOutput(step.index, signal);
-    else if (step.kind === "wait") step.timedOut = true;
-    journal.finishStep(step, "completed");
-    this.#hasWritten = true;
-    if (++this.#waits === WAITS_PER_TURN_MAX) this.#suspend(step, Date.now());
+  /** @param {Suspension} suspension */
+  #suspend({ pending, until }) {
+    const run = this.#run;
+    const rows = pending.flatMap(({ row }) => row ?? []);
+    const current = rows.find(({ kind }) => kind === "do") ?? rows.find(({ status }) => status === "waiting") ?? rows[0];
+    const isIdle = until > 0 && (current?.status === "sleeping" || current?.status === "waiting");
+    if (!run.compensating) run.status = isIdle ? /** @type {"sleeping" | "waiting"} */ (current.status) : "running";
+    if (current !== undefined) run.stepIndex = current.index;
+    delete run.stall;
+    delete run.pending;
+    const waits = rows.filter((row) => row === current || row.kind !== "do");
+    if (waits.length > 1) run.pending = waits.map(({ index }) => index);
+    journal.writeRun(run);
+    journal.scheduleTurn(run, until);
   }
 }

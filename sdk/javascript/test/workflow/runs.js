@@ -1,5 +1,7 @@
 // Shortcuts for the tests of workflows.
 
+import assert from "node:assert/strict";
+
 import { Workflow } from "@shardloom/guest/workflow";
 
 import { world } from "../../testing/world.js";
@@ -35,3 +37,22 @@ export async function started(run, ...input) {
  * @param {{ $state(): Record<string, unknown> }} object
  */
 export const ownState = (object) => Object.fromEntries(Object.entries(object.$state()).filter(([key]) => !key.startsWith("$workflow/")));
+
+export const outline = async (run) => (await run.status()).steps.map(({ name, status }) => `${name} ${status}`);
+
+export async function assertStalled(run, code, pattern = /./) {
+  const { stall, stalled, deadLetter, error } = await run.status();
+  assert.deepEqual([stall?.code, stalled, deadLetter], [code, true, true], stall?.message ?? error);
+  assert.match(stall.message, pattern);
+}
+
+/** Mulberry32. */
+export function randomOf(seed) {
+  const next = () => {
+    seed = (seed + 0x6d2b79f5) | 0;
+    let bits = Math.imul(seed ^ (seed >>> 15), 1 | seed);
+    bits = (bits + Math.imul(bits ^ (bits >>> 7), 61 | bits)) ^ bits;
+    return ((bits ^ (bits >>> 14)) >>> 0) / 2 ** 32;
+  };
+  return { chance: (probability) => next() < probability, pick: (list) => list[Math.floor(next() * list.length)] };
+}

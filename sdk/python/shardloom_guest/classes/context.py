@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from types import CoroutineType
 from typing import Any
 
@@ -27,6 +28,10 @@ class Context:
         self.read_only: str | None = None
         #: The reason that all operations are rejected at the moment.
         self.blocked: str | None = None
+        #: Receives the message of each such rejection.
+        self.on_blocked: Callable[[str], None] | None = None
+        #: The value of `shardloom-outcome` in the reply.
+        self.outcome: str | None = None
         self.has_written = False
         #: Whether the fields may differ from the state, so that a resident instance must be dropped.
         self.is_stale = False
@@ -62,6 +67,8 @@ class Context:
     def check_read(self, operation: str) -> None:
         self.current(operation)
         if self.blocked:
+            if self.on_blocked:
+                self.on_blocked(f"{operation} {self.blocked}")
             raise RuntimeError(f"{operation} {self.blocked}")
 
     def check_write(self, operation: str) -> None:

@@ -40,6 +40,8 @@ class Method:
     #: The value of the reply's `shardloom-feed` header.
     topics: str | None
     signature: Signature
+    #: The methods that `authorize` must allow.
+    authorized_as: tuple[str, ...]
 
 
 class Definition:
@@ -76,7 +78,8 @@ class Definition:
 
     def describe_unknown(self, name: str) -> str:
         """Lists only public methods, because clients see the message."""
-        names = ", ".join(method.name for method in self.methods.values() if method.kind != "internal")
+        public = (method.name for method in self.methods.values() if method.kind != "internal")
+        names = ", ".join(each for each in public if not each.startswith("$"))
         return (
             f'{self.cls.__name__} has no public method "{name}". '
             f"Only methods with @call or @query are public: {names or 'none'}"
@@ -101,7 +104,10 @@ class Definition:
             name = exposure.name or name
             signature = self.cls._shardloom_signature(name, function)
             topics = self._topics(exposure)
-            self.methods[name] = Method(name, function, exposure.kind, exposure.interrupts, topics, signature)
+            authorized_as = exposure.authorized_as or (name,)
+            self.methods[name] = Method(
+                name, function, exposure.kind, exposure.interrupts, topics, signature, authorized_as
+            )
         elif inspect.isfunction(value):
             if name in _MISSPELLED_HOOKS:
                 raise TypeError(f"the hook is named {_MISSPELLED_HOOKS[name]} in Python")

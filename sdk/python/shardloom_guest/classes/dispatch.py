@@ -17,8 +17,10 @@ from .definition import Method
 from .durable import Durable
 from .host_block import REQUESTS, blocked
 from .sockets import HOOK_HEADER, Socket, frame_of, store_socket_data
+from .step_call import CALL_METHOD, answer_step_call
 
 INTERRUPT_HEADER = "shardloom-interrupt"
+OUTCOME_HEADER = "shardloom-outcome"
 RESIDENT_HEADER = "shardloom-resident"
 
 
@@ -55,6 +57,8 @@ class Dispatcher:
             return Reply(b"", [("shardloom-feed", "$socket")])
 
         source = (request.header(HEADER) or "").partition(" ")[0]
+        if request.method == CALL_METHOD and source == "message":
+            return answer_step_call(self.definition, request, self)
         method = self.definition.methods.get(request.method)
         if method is None or (method.kind == "internal" and source not in ("timer", "message")):
             raise Invalid(self.definition.describe_unknown(request.method))
@@ -62,7 +66,8 @@ class Dispatcher:
 
         def run(instance: Durable) -> Reply:
             if source not in ("timer", "message", "question"):
-                self._authorize(instance, method.name)
+                for name in method.authorized_as:
+                    self._authorize(instance, name)
             body = request.body
             if not body and method.kind == "query":
                 body = (request.param("args") or "").encode()
@@ -102,6 +107,8 @@ class Dispatcher:
             fields = None if self.definition.settings.get("resident") else _fields(instance)
             reply = run(instance)
             store_socket_data(context)
+            if context.outcome:
+                reply = Reply(reply.body, [*reply.headers, (OUTCOME_HEADER, context.outcome)])
         except _Denied:
             if previous is not None:
                 self.residents[request.key] = previous

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import NoReturn
 
@@ -28,10 +28,12 @@ EFFECTS: Functions = {
 
 
 @contextmanager
-def blocked(functions: Functions, reason: str) -> Iterator[None]:
+def blocked(functions: Functions, reason: str, on_use: Callable[[str], None] | None = None) -> Iterator[None]:
     """Makes the functions raise RuntimeError."""
 
     def reject(*_: object) -> NoReturn:
+        if on_use:
+            on_use(reason)
         raise RuntimeError(reason)
 
     originals = [

@@ -35,6 +35,8 @@ class Exposure:
     events: tuple[Event[Any], ...] | Literal["*"] | None = None
     #: The method's name in calls, if it differs from its name in the class.
     name: str | None = None
+    #: The methods that `authorize` must allow, if not the method itself.
+    authorized_as: tuple[str, ...] = ()
 
 
 class MethodDecorator(Protocol):

@@ -6,12 +6,12 @@
             await step.sleep("cool-off", "1d")
 
 `docs/design/workflows.md` specifies the rows and turns. In reading order: `base` has the public methods,
-`step` the steps, `turn` replays a run, `tasks` stops its coroutines, and `journal` stores it.
+`step` the steps, `replay` executes `run`, `turn` advances its steps, and `journal` stores them.
 """
 
 from .base import Workflow
-from .journal import RunStatus, StepStatus
+from .errors import StepError
+from .rows import RunStatus, StepStatus
 from .step import Step
-from .turn import StepError
 
 __all__ = ["RunStatus", "Step", "StepError", "StepStatus", "Workflow"]

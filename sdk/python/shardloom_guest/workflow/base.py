@@ -8,19 +8,28 @@ from collections.abc import Callable, Mapping
 from datetime import timedelta
 from typing import Any, ClassVar, ParamSpec, Protocol, cast
 
-from .. import state
+from .. import state, timers
 from ..classes.codec import decode, encode
 from ..classes.context import context_of
+from ..classes.dispatch import RESIDENT_HEADER
 from ..classes.durable import Durable
 from ..classes.duration import Duration, duration_ms
 from ..classes.events import Event
 from ..classes.methods import Exposure, call, expose, query
 from ..classes.schema import Converter, converter, read_json
 from ..classes.signature import Arguments, Signature
+from ..classes.step_call import REPLY_METHOD
 from ..failure import Conflict, Invalid, NotFound
-from .journal import INPUT, STATUS_EVENT, TIMER, TURN_METHOD, Journal, RunStatus, now_ms
+from ..where import place
+from . import signals as pending_signals
+from .calls import receive_reply
+from .errors import VALUE_BYTES_MAX
+from .journal import COMPENSATE_METHOD, INPUT, STATUS_EVENT, TIMER, TURN_METHOD, Journal, now_ms
+from .replay import STEPS_MAX, Replay
+from .resume import resume
+from .rows import RunStatus
 from .step import Step, check_name
-from .turn import STEPS_MAX, VALUE_BYTES_MAX, Turn
+from .turn import OUTSIDE_STEP, Turn
 
 P = ParamSpec("P")
 
@@ -30,7 +39,7 @@ SIGNALS_MAX = STEPS_MAX
 SIGNAL_BYTES_MAX = 64 << 10
 #: Parsing a token stream takes CPU time, and so does replay. A step can change 1,000 rows besides the
 #: journal, and the same turn may delete all pending signals.
-LIMITS = {"deadline_ms": 30_000, "changes": 3000}
+LIMITS = {"deadline_ms": 30_000, "changes": 4000}
 
 
 class _Runnable(Protocol[P]):
@@ -57,13 +66,20 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
     _shardloom_reserved_prefix = TIMER
     _shardloom_retention_ms: ClassVar[int | None] = None
     _shardloom_signals: ClassVar[Mapping[str, Converter] | None] = None
+    _shardloom_is_strict: ClassVar[bool] = False
+    _shardloom_early_signals_ms: ClassVar[int] = 0
     _shardloom_run: ClassVar[Signature]
+    #: A resident object continues it in the next turn.
+    _shardloom_replay: Replay | None = None
 
     def __init_subclass__(
         cls,
         *,
         retention: Duration | None = None,
         signals: Mapping[str, Any] | None = None,
+        strict: bool | None = None,
+        early_signals: Duration | None = None,
+        resident: bool | None = None,
         timeout: Duration | None = None,
         limits: Mapping[str, int] | None = None,
         **unknown: None,
@@ -71,15 +87,21 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         """`retention` erases a run that long after it has finished. By default, it stays.
 
         `signals` maps each signal's name to its type. `signal` then rejects other names and values.
+        `early_signals` keeps signals for that long before `start`. With `strict`, only a `Failure` or a
+        StepError fails a run, and other errors stall it. `resident` continues `run` instead of replaying it.
         """
-        for name, kinds in (("retention", (str, int, float, timedelta)), ("signals", (dict,))):
+        duration = (str, int, float, timedelta)
+        keywords: dict[str, Any] = dict(retention=duration, early_signals=duration, signals=dict, strict=bool)
+        for name, kinds in keywords.items():
             if isinstance(vars(cls).get(name), kinds):
                 raise TypeError(
                     f"`{name}` is a class keyword: write `class {cls.__name__}(Workflow, {name}=...)`"
                 )
-        if "resident" in unknown:
-            raise TypeError(f"{cls.__name__}: a workflow cannot be resident, because each turn replays `run`")
-        super().__init_subclass__(timeout=timeout, limits=limits, **unknown)
+        super().__init_subclass__(resident=resident, timeout=timeout, limits=limits, **unknown)
+        if strict is not None:
+            cls._shardloom_is_strict = strict
+        if early_signals is not None:
+            cls._shardloom_early_signals_ms = duration_ms(early_signals, "early_signals")
         if retention is not None:
             cls._shardloom_retention_ms = duration_ms(retention, "retention")
         if signals is not None:
@@ -112,15 +134,17 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         journal = Journal(
             {"id": str(uuid.uuid4()), "status": "running", "startedAt": now, "updatedAt": now}, None
         )
+        journal.run["version"] = place().version
         state.set(INPUT, data)
         journal.write_run()
-        journal.wake_now()
+        journal.schedule(0)
         return journal.status()
 
     @call
     def signal(self, name: str, value: Any = True) -> bool:
         """Queues a value for `step.wait_for(name)`. Returns false if the run has finished."""
-        journal = self._shardloom_started("signal")
+        early_ms = self._shardloom_early_signals_ms
+        journal = self._shardloom_journal("signal", True) if early_ms else self._shardloom_started("signal")
         data = encode(value, f'the signal "{name}"')
         try:
             check_name(name, "signal")
@@ -135,27 +159,31 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
                 raise Invalid(str(error)) from None
         if len(data) > SIGNAL_BYTES_MAX:
             raise Invalid(f"the signal is {len(data)} bytes of JSON; the limit is {SIGNAL_BYTES_MAX}")
-        if journal.is_finished:
+        if journal and journal.is_finished:
             return False
-        if journal.count_pending_signals() >= SIGNALS_MAX:
+        if pending_signals.count() >= SIGNALS_MAX:
             raise Conflict(
                 f"the run already has {SIGNALS_MAX} pending signals, which is as many as a run can take"
             )
-        journal.expire_wait()
-        journal.add_signal(name, data)
+        if journal and journal.expire_waits():
+            self._shardloom_drop_replay()
+        pending_signals.append(name, data)
+        if journal is None:
+            timers.set(TIMER, TURN_METHOD, after=early_ms / 1000)
         # After a deploy, the code may wait for another name than the journal shows.
-        if journal.run["status"] == "waiting":
-            journal.wake_now()
+        elif journal.run["status"] == "waiting" or "pending" in journal.run:
+            journal.schedule(0)
         else:
             journal.restore_timer()
         return True
 
     @call(interrupts=True)
     def cancel(self, reason: str | None = None) -> bool:
-        """Stops the run, even during a step, whose writes are discarded. Returns false if it had finished."""
+        """Stops the run, even during a step, and compensates it. Returns false if it had finished."""
         journal = self._shardloom_started("cancel")
         if journal.is_finished:
             return False
+        self._shardloom_drop_replay()
         journal.finish("cancelled", error=reason)
         return True
 
@@ -165,30 +193,62 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         journal = self._shardloom_journal("status", writes=False)
         return journal.status() if journal else None
 
-    def _shardloom_turn(self) -> None:
-        journal = self._shardloom_journal("a turn", writes=True)
-        if journal is None:
-            return
-        if journal.is_finished:
-            if self._shardloom_retention_ms is not None:
-                self.erase()
-            return
-        signature = self._shardloom_run
-        args, kwargs = signature.read_arguments(state.get(INPUT) or b"")
-        turn = Turn(context_of(self), journal)
-        step = Step(turn, self._shardloom_signals or {})
-        try:
-            turn.execute(lambda: self.run(step, *args, **kwargs), signature.write_result)
-        finally:
-            context_of(self).blocked = None
+    def _shardloom_resume(self, options: dict[str, bool] | None = None) -> bool:
+        journal = self._shardloom_started("resume")
+        self._shardloom_drop_replay()
+        return resume(journal, (options or {}).get("skipUnreached", False))
 
+    def _shardloom_reply(self, ticket: str, outcome: dict[str, Any]) -> None:
+        if (journal := self._shardloom_journal("a reply", writes=True)) and self.sender:
+            self._shardloom_drop_replay()
+            receive_reply(journal, self.sender, ticket, outcome)
+
+    def _shardloom_turn(self) -> str | None:
+        journal, context = self._shardloom_journal("a turn", writes=True), context_of(self)
+        if journal is None or not journal.is_active:
+            if journal is None:
+                pending_signals.clear()
+            elif self._shardloom_retention_ms is not None:
+                self.erase()
+            return None
+        replay, signature = self._shardloom_replay, self._shardloom_run
+        if replay is None:
+            args, kwargs = signature.read_arguments(state.get(INPUT) or b"")
+            replay = self._shardloom_replay = Replay(journal)
+            step = Step(replay, self._shardloom_signals or {})
+            replay.start(lambda: self.run(step, *args, **kwargs))
+        can_continue = False
+        try:
+            reason = Turn(context, replay, self._shardloom_is_strict, signature.write_result).execute()
+            can_continue = not context.is_stale and bool(context.current("a turn").header(RESIDENT_HEADER))
+            return reason
+        finally:
+            if not can_continue:
+                self._shardloom_drop_replay()
+
+    def _shardloom_compensate(self) -> str | None:
+        """An older SDK lacks this method, and so cannot take the run for a finished one."""
+        return self._shardloom_turn()
+
+    expose(_shardloom_resume, Exposure("call", name="$resume", authorized_as=("start", "cancel")))
     expose(_shardloom_turn, Exposure("internal", name=TURN_METHOD))
+    expose(_shardloom_compensate, Exposure("internal", name=COMPENSATE_METHOD))
+    expose(_shardloom_reply, Exposure("internal", name=REPLY_METHOD))
+
+    def _shardloom_drop_replay(self) -> None:
+        """Makes the next turn replay `run` on a new object."""
+        context, replay, self._shardloom_replay = context_of(self), self._shardloom_replay, None
+        context.is_stale = True
+        if replay:
+            context.blocked = OUTSIDE_STEP
+            replay.close()
+            context.blocked = None
 
     def _shardloom_journal(self, operation: str, writes: bool) -> Journal | None:
         context = context_of(self)
         if (
             context.request
-            and context.request.method == TURN_METHOD
+            and context.request.method in (TURN_METHOD, COMPENSATE_METHOD)
             and operation in ("start", "signal", "cancel")
         ):
             raise RuntimeError(

@@ -5,75 +5,26 @@ from __future__ import annotations
 import math
 import time
 from functools import cached_property
-from typing import Any, Literal, TypedDict, cast
+from typing import Literal, cast
 
 from .. import feed, state, timers
 from ..classes.codec import decode, encode
+from . import signals
+from .errors import shorten
+from .rows import FINISHED, RunRow, RunState, RunStatus, Stall, StepStatus, remove_fields
 
 RUN = "$workflow/run"
 INPUT = "$workflow/input"
 RESULT = "$workflow/result"
 STEPS = "$workflow/step/"
 OUTPUTS = "$workflow/output/"
-SIGNALS = "$workflow/signal/"
-SIGNAL_COUNTS = "$workflow/signals"
 TIMER = "$workflow"
 TURN_METHOD = "$turn"
+COMPENSATE_METHOD = "$compensate"
 STATUS_EVENT = "status"
 
-#: Characters of a stored error: enough for a message, and small beside the row limit.
-ERROR_CHARS_MAX = 2000
-SIGNAL_DIGITS = 6
-FINISHED = ("completed", "failed", "cancelled")
-
-StepKind = Literal["do", "sleep", "wait"]
-RunState = Literal["running", "sleeping", "waiting", "completed", "failed", "cancelled"]
-
-
-class _StepFields(TypedDict):
-    index: int
-    name: str
-    count: int
-    kind: StepKind
-    status: Literal["running", "retrying", "sleeping", "waiting", "completed", "failed", "cancelled"]
-    attempts: int
-    startedAt: int
-
-
-class StepStatus(_StepFields, total=False):
-    """A step of a run. Times are Unix milliseconds."""
-
-    finishedAt: int
-    wakeAt: int
-    error: str
-    timedOut: bool
-    deferrals: int
-
-
-class _RunFields(TypedDict):
-    id: str
-    status: RunState
-    startedAt: int
-    updatedAt: int
-
-
-class RunStatus(_RunFields, total=False):
-    """The result of `status()`. The `status` event omits `steps`, `stalled` and `deadLetter`."""
-
-    error: str
-    #: The step at which the last turn stopped.
-    step: StepStatus
-    steps: list[StepStatus]
-    result: Any
-    #: The run cannot continue, because its timer is a dead letter or was deleted.
-    stalled: bool
-    #: The run's timer is a dead letter.
-    deadLetter: bool
-
-
-class RunRow(_RunFields, total=False):
-    stepIndex: int
-    error: str
+#: The fields of a run's row that its status omits.
+PROGRESS_FIELDS = ("stepIndex", "pending", "completions", "hasStalled", "skipUnreached")
 
 
 def now_ms() -> int:
@@ -81,11 +32,16 @@ def now_ms() -> int:
 
 
 class Journal:
-    """One call's view of a run."""
+    """A view of a run. It stays valid while all changes go through it."""
 
     def __init__(self, run: RunRow, retention_ms: int | None) -> None:
         self.run = run
-        self._retention_ms = retention_ms
+        self._retention_ms = math.inf if retention_ms is None else retention_ms
+        #: Whether the current turn has written a step, which a discard or a rejection would lose.
+        self.has_written = False
+        # An older SDK has continued the run since.
+        if "stall" in run and run["stall"].get("at") != run["updatedAt"]:
+            del run["stall"]
 
     @classmethod
     def load(cls, retention_ms: int | None) -> Journal | None:
@@ -100,120 +56,126 @@ class Journal:
     def steps(self) -> list[StepStatus]:
         return [_step(int(row.key[len(STEPS) :]), row.value) for row in state.scan(prefix=STEPS)]
 
-    def _current_step(self) -> StepStatus | None:
-        index = self.run.get("stepIndex")
-        data = None if index is None else state.get(f"{STEPS}{index:04}")
-        return None if index is None or data is None else _step(index, data)
+    @property
+    def is_active(self) -> bool:
+        return not self.is_finished or "compensating" in self.run
+
+    @property
+    def is_stalled(self) -> bool:
+        timer = _timer()
+        is_stuck = self._needs_timer() if timer is None else timer.due_at is None and self.is_active
+        return is_stuck or "stall" in self.run
 
     def write_step(self, step: StepStatus) -> None:
-        if step["status"] in FINISHED:
-            step["finishedAt"] = now_ms()
-            step.pop("wakeAt", None)
+        self.has_written = True
         row = {field: value for field, value in step.items() if field != "index"}
         state.set(f"{STEPS}{step['index']:04}", encode(row, "a step"))
+
+    def finish_step(self, step: StepStatus, status: Literal["completed", "failed", "cancelled"]) -> None:
+        """The caller must store the run."""
+        remove_fields(step, "wakeAt", "stall", *(["error"] if status == "completed" else []))
+        if status != "cancelled" and len(self.steps) > step["index"] + 1:
+            step["rowCount"] = len(self.steps)
+        step["status"], step["finishedAt"] = status, now_ms()
+        step["order"] = self.run.get("completions", 0)
+        self.run["completions"] = step["order"] + 1
+        self.write_step(step)
+
+    def stall_step(self, step: StepStatus, stall: Stall) -> None:
+        """Stores a step that waits for a resume."""
+        step.pop("wakeAt", None)
+        step["status"], step["stall"] = "retrying", stall
+        self.write_step(step)
 
     def output(self, step: StepStatus) -> bytes | None:
         return state.get(f"{OUTPUTS}{step['index']:04}")
 
     def write_output(self, step: StepStatus, data: bytes) -> None:
-        state.set(f"{OUTPUTS}{step['index']:04}", data)
+        if data:
+            state.set(f"{OUTPUTS}{step['index']:04}", data)
 
-    def count_pending_signals(self) -> int:
-        received, taken = _signal_counts()
-        return received - taken
+    def _pending_steps(self) -> list[StepStatus]:
+        """Returns the unfinished steps at which the last turn stopped."""
+        index, pending = self.run.get("stepIndex"), self.run.get("pending", [])
+        indexes = [] if index is None else pending if index in pending else [index]
+        return [step for step in map(_read_step, indexes) if step["status"] not in FINISHED]
 
-    def add_signal(self, name: str, data: bytes) -> None:
-        received, taken = _signal_counts()
-        state.set(f"{SIGNALS}{name}/{received:0{SIGNAL_DIGITS}}", data)
-        state.set_json(SIGNAL_COUNTS, {"received": received + 1, "taken": taken})
-
-    def take_signal(self, name: str) -> bytes | None:
-        """Removes the oldest signal of a name, and returns its JSON."""
-        oldest = _oldest_signal(name)
-        if oldest is None:
-            return None
-        received, taken = _signal_counts()
-        state.delete(oldest.key)
-        state.set_json(SIGNAL_COUNTS, {"received": received, "taken": taken + 1})
-        return oldest.value
-
-    def expire_wait(self) -> None:
-        """Times out the current wait if its turn is overdue, so that it cannot take a late signal."""
-        step = self._current_step() if self.run["status"] == "waiting" else None
-        if step is None or step.get("wakeAt", math.inf) > now_ms() or _oldest_signal(step["name"]):
-            return
-        step["status"], step["timedOut"] = "completed", True
-        self.write_step(step)
-        self.suspend(step, "running", 0)
+    def expire_waits(self) -> bool:
+        """Ends overdue sleeps and waits, so that a signal or a reply that arrives now comes after them."""
+        pending = [] if self.run["status"] == "sleeping" else self._pending_steps()
+        waits = [step for step in pending if step["kind"] in ("sleep", "wait")]
+        overdue = [step for step in waits if step.get("wakeAt", math.inf) <= now_ms()]
+        if not overdue or any(map(_has_signal, waits)):
+            return False
+        for step in sorted(overdue, key=lambda step: step["wakeAt"]):
+            if step["kind"] == "wait":
+                step["timedOut"] = True
+            self.finish_step(step, "completed")
+        self.run["status"] = "running"
+        self.write_run()
+        self.schedule(0)
+        return True
 
     def _needs_timer(self) -> bool:
         """Returns whether only its timer can continue the run."""
-        step = self._current_step() if self.run["status"] == "waiting" else None
-        if step is None:
-            return not self.is_finished
-        return "wakeAt" in step or _oldest_signal(step["name"]) is not None
+        if self.run["status"] != "waiting" or "stepIndex" not in self.run or "stall" in self.run:
+            return self.is_active
+        return any("wakeAt" in step or _has_signal(step) for step in self._pending_steps())
 
     def restore_timer(self) -> None:
         """Sets the timer again if an operator has deleted it."""
         if _timer() is None and self._needs_timer():
-            self.wake_now()
+            self.schedule(0)
 
-    def wake_now(self) -> None:
-        timers.set(TIMER, TURN_METHOD, after=0)
-
-    def suspend(self, step: StepStatus | None, status: RunState, wake_at: int | None) -> None:
-        """Ends a turn at a step. Without `wake_at`, only a signal continues the run."""
-        self.run["status"] = status
-        if step is not None:
-            self.run["stepIndex"] = step["index"]
-        if wake_at is None:
+    def schedule(self, time_ms: float) -> None:
+        """Sets the time of the next turn. With infinity, only a signal or a reply continues the run."""
+        method = COMPENSATE_METHOD if "compensating" in self.run else TURN_METHOD
+        if time_ms == math.inf:
             timers.cancel(TIMER)
-        elif wake_at <= now_ms():
-            self.wake_now()
+        elif time_ms <= now_ms():
+            timers.set(TIMER, method, after=0)
         else:
-            timers.set(TIMER, TURN_METHOD, at=wake_at / 1000)
-        self.write_run()
+            timers.set(TIMER, method, at=time_ms / 1000)
 
     def finish(self, status: RunState, *, error: str | None = None, result: bytes = b"") -> None:
-        for step in self.steps:
-            if step["status"] not in FINISHED:
-                step["status"] = "cancelled"
-                self.write_step(step)
-        for signal in state.scan(prefix=SIGNALS):
-            state.delete(signal.key)
-        state.delete(SIGNAL_COUNTS)
+        """Sets the final status, and schedules the compensations. A failed run can still be resumed."""
+        remove_fields(self.run, "stepIndex", "pending", "stall", "compensating")
+        for step in [step for step in self.steps if step["status"] not in FINISHED]:
+            if step["kind"] == "compensation" and status != "completed":
+                self.run["compensating"] = True
+            elif status != "failed":
+                self.finish_step(step, "cancelled")
+        if status != "failed":
+            signals.clear()
         if result:
             state.set(RESULT, result)
         self.run["status"] = status
-        self.run.pop("stepIndex", None)
         if error is not None:
-            self.run["error"] = error[:ERROR_CHARS_MAX]
-        if self._retention_ms is None:
-            timers.cancel(TIMER)
-        else:
-            timers.set(TIMER, TURN_METHOD, after=self._retention_ms / 1000)
+            self.run["error"] = shorten(error)
+        self.schedule(0 if self.is_active else now_ms() + self._retention_ms)
         self.write_run()
 
     def write_run(self) -> None:
         self.run["updatedAt"] = now_ms()
+        if "stall" in self.run:
+            self.run["stall"]["at"] = self.run["updatedAt"]
         state.set(RUN, encode(self.run, "a run"))
         feed.publish(STATUS_EVENT, encode(self._summary(), "a status").decode())
 
     def status(self) -> RunStatus:
         status = self._summary()
         status["steps"] = self.steps
-        timer = _timer()
-        is_dead_letter = timer is not None and timer.due_at is None
-        if self._needs_timer() if timer is None else is_dead_letter and not self.is_finished:
+        if self.is_stalled:
             status["stalled"] = True
-        if is_dead_letter:
+        if (timer := _timer()) and timer.due_at is None:
             status["deadLetter"] = True
         return status
 
     def _summary(self) -> RunStatus:
-        summary = cast(RunStatus, {field: value for field, value in self.run.items() if field != "stepIndex"})
-        if step := self._current_step():
-            summary["step"] = step
+        summary = cast(RunStatus, dict(self.run))
+        remove_fields(summary, *PROGRESS_FIELDS)
+        if "stepIndex" in self.run:
+            summary["step"] = _read_step(self.run["stepIndex"])
         if self.run["status"] == "completed" and (result := state.get(RESULT)):
             summary["result"] = decode(result)
         return summary
@@ -223,21 +185,12 @@ def _timer() -> timers.Timer | None:
     return next((timer for timer in timers.all() if timer.name == TIMER), None)
 
 
-def _signal_counts() -> tuple[int, int]:
-    """Returns the numbers of received and of taken signals."""
-    counts = state.get_json(SIGNAL_COUNTS, {"received": 0, "taken": 0})
-    return counts["received"], counts["taken"]
+def _has_signal(step: StepStatus) -> bool:
+    return step["kind"] == "wait" and signals.oldest(step["name"]) is not None
 
 
-def _oldest_signal(name: str) -> state.Row | None:
-    prefix = f"{SIGNALS}{name}/".encode()
-    # The prefix also matches longer names, such as "order/paid" for "order". Without those, one row is
-    # enough.
-    for limit in (1, None):
-        for row in state.scan(prefix=prefix, limit=limit):
-            if len(row.key) == len(prefix) + SIGNAL_DIGITS:
-                return row
-    return None
+def _read_step(index: int) -> StepStatus:
+    return _step(index, state.get(f"{STEPS}{index:04}") or b"{}")
 
 
 def _step(index: int, row: bytes) -> StepStatus:

@@ -7,15 +7,20 @@ import inspect
 import json
 from collections.abc import Awaitable, Callable, Mapping
 from datetime import datetime, timedelta
-from functools import partial
-from typing import Any, TypeVar, overload
+from functools import partial, wraps
+from typing import Any, TypeVar, cast, overload
+from urllib.parse import quote
 
+from ..classes.durable import Durable
 from ..classes.duration import Duration, duration_ms
 from ..classes.schema import Converter, checked_json, converter, read_json, type_hints, unchanged
+from ..classes.signature import UntypedSignature
+from .errors import describe
 from .journal import now_ms
-from .turn import RetryPolicy, Turn
+from .replay import Replay, StepBody, StepCall, StepRequest
 
 T = TypeVar("T")
+F = TypeVar("F", bound=Callable[..., Any])
 
 #: Characters in the name of a step or signal, which is part of a row key and of `step.key`.
 NAME_CHARS_MAX = 128
@@ -29,22 +34,47 @@ TIMEOUT_S = 600
 TIMEOUT_S_MAX = 840
 
 
-class Step:
-    """The first argument of `run`. Await one step at a time. A name can be used again, as in a loop."""
+def _guarded(method: F) -> F:
+    """Invalid arguments stall the run, because an `except` would take them for a failed step."""
 
-    def __init__(self, turn: Turn, signals: Mapping[str, Converter]) -> None:
-        self._turn = turn
+    @wraps(method)
+    def guarded(step: Step, /, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return method(step, *args, **kwargs)
+        except Exception as error:
+            step._replay.stop(describe(error))
+            return step._replay.never()
+
+    return cast(F, guarded)
+
+
+class _CallStub:
+    def __init__(self, start: Callable[..., Awaitable[Any]]) -> None:
+        self.__start = start
+
+    def __getattr__(self, method: str) -> Callable[..., Awaitable[Any]]:
+        return lambda *args, **kwargs: self.__start(method, args, kwargs)
+
+
+class Step:
+    """The first argument of `run`. A name can be used again, as in a loop."""
+
+    def __init__(self, replay: Replay, signals: Mapping[str, Converter]) -> None:
+        self._replay = replay
         self._signals = signals
 
     @property
     def key(self) -> str:
         """An idempotency key for the running step's requests. It is the same in all attempts."""
-        return self._turn.key()
+        row = self._replay.expect_body("key")
+        # The characters that JavaScript's encodeURIComponent keeps.
+        name = quote(row["name"], safe="!'()*")
+        return f"{self._replay.journal.run['id']}:{name}:{row['count']}"
 
     @property
     def attempt(self) -> int:
         """The number of the running step's attempt, from 1."""
-        return self._turn.running("attempt")["attempts"]
+        return self._replay.expect_body("attempt")["attempts"]
 
     @overload
     def do(
@@ -70,12 +100,13 @@ class Step:
         timeout: Duration = ...,
         type: builtins.type[T] = ...,
     ) -> Awaitable[T]: ...
+    @_guarded
     def do(
         self,
         name: str,
         body: Callable[[], Any],
         *,
-        retries: int = RETRIES,
+        retries: int | None = None,
         backoff: Duration = BACKOFF_S,
         max_backoff: Duration | None = None,
         timeout: Duration = TIMEOUT_S,
@@ -86,22 +117,9 @@ class Step:
         An exception discards the attempt's writes, and the step is retried with exponential backoff. After a
         `Failure` or the last retry, this raises StepError. The result is converted to `type`, which
         defaults to the body's return annotation. `timeout` can stop a body only at an `await`.
+
+        Under `strict`, the last retry stalls the run instead, unless `retries` is given.
         """
-        check_name(name, "step")
-        if not callable(body):
-            if inspect.iscoroutine(body):
-                body.close()
-            raise TypeError(f'the body of the step "{name}" must be a function: write `lambda: ...`')
-        if not isinstance(retries, int) or retries < 0:
-            raise ValueError(f"retries must be an integer of at least 0, got {retries!r}")
-        backoff_ms = duration_ms(backoff, "backoff")
-        if max_backoff is None:
-            max_backoff = max(MAX_BACKOFF_S, backoff_ms / 1000)
-        policy = RetryPolicy(
-            retries, backoff_ms, duration_ms(max_backoff, "max_backoff"), duration_ms(timeout, "timeout")
-        )
-        if not 0 < policy.timeout_ms <= TIMEOUT_S_MAX * 1000:
-            raise ValueError(f"the timeout of a step must be from 1 ms to {TIMEOUT_S_MAX} s: split the step")
         annotation = _return_annotation(body) if type is None else type
         convert, subject = converter(annotation), f'the result of the step "{name}"'
 
@@ -111,16 +129,65 @@ class Step:
                 _require_plain(result, subject)
             return b"" if result is None else data
 
-        advance = partial(self._turn.do, body, encode, policy)
-        return self._turn.start(
-            name, "do", advance, lambda data: read_json(data or b"null", convert, subject)
-        )
+        checked = _checked_body(name, body, encode, retries, backoff, max_backoff, timeout)
+        request = StepRequest("do", name, checked)
+        return self._replay.step(request, lambda data: read_json(data or b"null", convert, subject))
 
+    @_guarded
+    def compensate(
+        self,
+        name: str,
+        body: Callable[[], object],
+        *,
+        retries: int | None = None,
+        backoff: Duration = BACKOFF_S,
+        max_backoff: Duration | None = None,
+        timeout: Duration = TIMEOUT_S,
+    ) -> None:
+        """Registers a step that runs if the run fails or is cancelled. Such steps run in reverse order.
+
+        Call it before the step that it undoes, without `await`.
+        """
+        checked = _checked_body(name, body, lambda _: b"", retries, backoff, max_backoff, timeout)
+        self._replay.compensate(StepRequest("compensation", name, checked))
+
+    @_guarded
+    def patched(self, id: str) -> bool:
+        """Guards a change to the steps. It is false in a run that had passed this point before the change."""
+        check_name(id, "patch")
+        return self._replay.patched(id)
+
+    @_guarded
+    def call(self, name: str, *target: builtins.type[Durable] | str, timeout: Duration = TIMEOUT_S) -> Any:
+        """Calls another object exactly once: `await step.call("reserve", Stock, "stock", item).reserve(2)`.
+
+        The class is optional. Without a reply within `timeout`, the run stalls.
+        """
+        return _CallStub(partial(self._call, name, target, timeout))
+
+    @_guarded
+    def _call(
+        self, name: str, target: tuple[Any, ...], timeout: Duration, method: str, args: Any, kwargs: Any
+    ) -> Awaitable[Any]:
+        check_name(name, "step")
+        signature: Any
+        match target:
+            case str(workload), str(key):
+                signature = UntypedSignature(method)
+            case cls, str(workload), str(key):
+                signature = cls._shardloom_definition().method(method).signature
+            case _:
+                raise TypeError("step.call expects a name, an optional class, a workload and a key")
+        call = StepCall(workload, key, method, signature.write_arguments(args, kwargs))
+        request = StepRequest("call", name, call=call, wake_at=_due_time(timeout, "timeout"))
+        return self._replay.step(request, lambda data: signature.read_result(data or b""))
+
+    @_guarded
     def sleep(self, name: str, duration: Duration | datetime) -> Awaitable[None]:
         """Waits for a duration, or until a datetime with a time zone. The run uses no memory meanwhile."""
         check_name(name, "step")
-        advance = partial(self._turn.sleep, _due_time(duration, "the duration of a sleep"))
-        return self._turn.start(name, "sleep", advance, lambda _: None)
+        request = StepRequest("sleep", name, wake_at=_due_time(duration, "the duration of a sleep"))
+        return self._replay.step(request, lambda _: None)
 
     @overload
     def wait_for(self, signal: str, *, timeout: Duration | None = None) -> Awaitable[Any]: ...
@@ -128,6 +195,7 @@ class Step:
     def wait_for(self, signal: str, *, timeout: None = None, type: builtins.type[T]) -> Awaitable[T]: ...
     @overload
     def wait_for(self, signal: str, *, timeout: Duration, type: builtins.type[T]) -> Awaitable[T | None]: ...
+    @_guarded
     def wait_for(self, signal: str, *, timeout: Duration | None = None, type: Any = None) -> Awaitable[Any]:
         """Returns the value of the oldest signal with this name, or None after `timeout`.
 
@@ -137,10 +205,34 @@ class Step:
         check_name(signal, "signal")
         convert = self._signals.get(signal, unchanged) if type is None else converter(type)
         subject = f'the signal "{signal}"'
-        advance = partial(self._turn.wait, None if timeout is None else _due_time(timeout, "timeout"))
-        return self._turn.start(
-            signal, "wait", advance, lambda data: data and read_json(data, convert, subject)
-        )
+        wake_at = None if timeout is None else _due_time(timeout, "timeout")
+        request = StepRequest("wait", signal, wake_at=wake_at)
+        return self._replay.step(request, lambda data: data and read_json(data, convert, subject))
+
+
+def _checked_body(
+    name: str,
+    body: Callable[[], Any],
+    encode: Callable[[Any], bytes],
+    retries: int | None,
+    backoff: Duration,
+    max_backoff: Duration | None,
+    timeout: Duration,
+) -> StepBody:
+    check_name(name, "step")
+    if not callable(body):
+        if inspect.iscoroutine(body):
+            body.close()
+        raise TypeError(f'the body of the step "{name}" must be a function: write `lambda: ...`')
+    if retries is not None and (not isinstance(retries, int) or retries < 0):
+        raise ValueError(f"retries must be an integer of at least 0, got {retries!r}")
+    backoff_ms, timeout_ms = duration_ms(backoff, "backoff"), duration_ms(timeout, "timeout")
+    if max_backoff is None:
+        max_backoff = max(MAX_BACKOFF_S, backoff_ms / 1000)
+    if not 0 < timeout_ms <= TIMEOUT_S_MAX * 1000:
+        raise ValueError(f"the timeout of a step must be from 1 ms to {TIMEOUT_S_MAX} s: split the step")
+    count, max_backoff_ms = RETRIES if retries is None else retries, duration_ms(max_backoff, "max_backoff")
+    return StepBody(body, encode, count, retries is not None, backoff_ms, max_backoff_ms, timeout_ms)
 
 
 def check_name(name: str, kind: str) -> None:

@@ -19,31 +19,44 @@ from shardloom_event_loop import EventLoop
 from ..classes.host_block import EFFECTS, blocked
 
 
-@contextmanager
-def turn_loop() -> Iterator[asyncio.AbstractEventLoop]:
-    """Provides an event loop, and abandons its remaining tasks at the end."""
+def new_loop() -> asyncio.AbstractEventLoop:
     loop = EventLoop()
     loop.set_task_factory(_create_task)
     # An abandoned task is not an error.
     loop.set_exception_handler(lambda *_: None)
-    # Only an async test has a running loop.
+    return loop
+
+
+@contextmanager
+def running_loop(loop: asyncio.AbstractEventLoop | None) -> Iterator[None]:
+    """Replaces the running loop. Only an async test has one."""
     outer = asyncio._get_running_loop()
-    asyncio._set_running_loop(None)
+    asyncio._set_running_loop(loop)
     try:
-        yield loop
+        yield
     finally:
-        with _without_effects():
-            # Without a running loop and task, asyncio's functions would raise instead of suspending, and a
-            # retry loop around them would never end.
-            asyncio._set_running_loop(loop)
-            for task in asyncio.all_tasks(loop):
-                asyncio._enter_task(loop, task)
-                _close([task])
-                asyncio._leave_task(loop, task)
-            # Any task that is left was created just now, and has not started.
-            _close(asyncio.all_tasks(loop))
-            loop.close()
         asyncio._set_running_loop(outer)
+
+
+def run_until_idle(loop: Any) -> None:
+    """Runs the tasks until all of them wait."""
+    while loop._ready:
+        loop.stop()
+        loop.run_forever()
+
+
+def close_loop(loop: asyncio.AbstractEventLoop) -> None:
+    """Abandons the remaining tasks."""
+    # Without a running loop and task, asyncio's functions would raise instead of suspending, and a retry loop
+    # around them would never end.
+    with _without_effects(), running_loop(loop):
+        for task in asyncio.all_tasks(loop):
+            asyncio._enter_task(loop, task)
+            _close([task])
+            asyncio._leave_task(loop, task)
+        # Any task that is left was created just now, and has not started.
+        _close(asyncio.all_tasks(loop))
+        loop.close()
 
 
 def abandon_tasks(keep: set[asyncio.Task[Any]]) -> None:

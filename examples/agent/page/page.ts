@@ -1,0 +1,57 @@
+// The chat's page. The URL parameters `nodes` and `chat` select the cluster and the conversation.
+
+import { Client, TextAssembler } from "../../../sdk/client-javascript/client.js";
+import type Chat from "../chat.ts";
+import type { ClientMessage, Entry, ServerMessage } from "../chat.ts";
+
+const find = <T extends HTMLElement>(selector: string) => document.querySelector(selector) as T;
+const params = new URLSearchParams(location.search);
+const chat = new Client((params.get("nodes") ?? "http://127.0.0.1:7080").split(",")).object<Chat>("chat", params.get("chat") ?? "first");
+const socket = chat.$connect();
+let answer = new TextAssembler();
+/** Set while the socket's `onConnect` has not run. */
+let feed: ReturnType<typeof chat.history.subscribe> | undefined;
+
+function show(message: ServerMessage) {
+  if ("part" in message) answer.add(message.part);
+  else showHistory(message.history);
+  find("output").textContent = answer.text;
+}
+
+function showHistory(history: Entry[]) {
+  const itemOf = ({ role, content, note }: Entry) => Object.assign(document.createElement("li"), { className: role, textContent: note ? `${content} (${note})` : content });
+  find("ol").replaceChildren(...history.map(itemOf));
+  const isAnswering = history.at(-1)?.role === "user";
+  find<HTMLButtonElement>("#ask").disabled = isAnswering;
+  find<HTMLButtonElement>("#stop").disabled = !isAnswering;
+  answer = new TextAssembler();
+}
+
+function showError(error: unknown) {
+  find("[role=alert]").textContent = String(error);
+}
+
+const send = (message: ClientMessage) => socket.send(JSON.stringify(message));
+
+async function catchUp() {
+  feed?.close();
+  for await (const update of (feed = chat.history.subscribe())) show(update.kind === "state" ? { history: update.data } : { part: update.data });
+}
+
+async function listen() {
+  for await (const update of socket) {
+    if (update.kind === "open") catchUp().catch(showError);
+    if (update.kind !== "message") continue;
+    feed?.close();
+    feed = undefined;
+    show(JSON.parse(String(update.data)));
+  }
+}
+
+find("form").addEventListener("submit", (event) => {
+  event.preventDefault();
+  send({ ask: find<HTMLInputElement>("input").value });
+  find<HTMLFormElement>("form").reset();
+});
+find("#stop").addEventListener("click", () => (feed ? chat.stop(answer.text).catch(showError) : send({ stop: answer.text })));
+listen().catch(showError);

@@ -1,0 +1,105 @@
+// Timeouts and requests that outlive a method of a class with `background: true`. See `docs/design/classes.md`.
+
+import { CallSeries, whenIdle } from "../call.js";
+import { elapsed } from "../clock.js";
+import { log } from "../log.js";
+import { RequestQueue } from "../request-queue.js";
+import * as timers from "../timers.js";
+import { pendingTimeouts, setTimeout } from "../web/timeouts.js";
+import { WAKE } from "./definition.js";
+
+/** @typedef {import("../web/timeouts.js").Timeout} Timeout */
+
+/** The longest delay of the timer, in milliseconds. A node drops an instance that is idle for a minute. */
+const WAKE_MS_MAX = 30_000;
+/** Maximum timeouts per object. Each call searches them for the earliest. */
+const TIMEOUTS_MAX = 10_000;
+
+/** The background work of one resident object. */
+export class Background {
+  #series = new CallSeries();
+  /** @type {Set<Timeout>} */
+  #parked = new Set();
+  /** @type {number | undefined} The time of the timer, on the instance's clock. */
+  #wakeAt;
+  /** @type {Timeout | undefined} Fires the earliest parked timeout if the call is still waiting by then. */
+  #alarm;
+
+  /**
+   * Runs an authorized call.
+   *
+   * @template T
+   * @param {Record<string, Function>} object
+   * @param {() => T | Promise<T>} work
+   */
+  async run(object, work) {
+    const isFirst = this.#series.latest === undefined;
+    const call = this.#series.join();
+    if (isFirst && this.#hasLostTimeouts()) await object.onReset?.();
+    const running = work();
+    if (running instanceof Promise) this.#arm();
+    const result = await running;
+    for (;;) {
+      await whenIdle();
+      const requests = RequestQueue.of(call).whenEmpty();
+      if (requests === undefined) break;
+      this.#arm();
+      await requests;
+    }
+    this.#alarm?.close();
+    for (const timeout of pendingTimeouts(call)) timeout.park(this.#parked);
+    if (this.#parked.size > TIMEOUTS_MAX) throw new RangeError(`an object can have ${TIMEOUTS_MAX} pending timeouts: clear those that it does not need, or use timers`);
+    this.#setTimer();
+    return result;
+  }
+
+  /** Runs the due timeouts, in the call of the timer. */
+  async wake() {
+    this.#wakeAt = undefined;
+    const now = elapsed();
+    const due = [...this.#parked].filter((timeout) => timeout.due <= now).sort((one, other) => one.due - other.due);
+    for (const timeout of due) {
+      if (this.#parked.has(timeout)) timeout.fire();
+      await whenIdle();
+    }
+  }
+
+  /** A timer that exists before the first call was set by an earlier instance. */
+  #hasLostTimeouts() {
+    if (!timers.all().some(({ name }) => name === WAKE)) return false;
+    log.warn?.("the object's pending timeouts were lost with its instance, for example in a deploy, a move or a failed call");
+    timers.cancel(WAKE);
+    return true;
+  }
+
+  #earliest() {
+    let earliest;
+    for (const timeout of this.#parked) if (earliest === undefined || timeout.due < earliest.due) earliest = timeout;
+    return earliest;
+  }
+
+  #arm() {
+    this.#alarm?.close();
+    const earliest = this.#earliest();
+    if (earliest === undefined) return;
+    const fire = () => {
+      if (this.#parked.has(earliest)) earliest.fire();
+      this.#arm();
+    };
+    this.#alarm = Object.assign(setTimeout(fire, Math.ceil(earliest.due - elapsed())), { isDeadline: true });
+  }
+
+  #setTimer() {
+    const due = this.#earliest()?.due;
+    if (due === undefined) {
+      if (this.#wakeAt !== undefined) timers.cancel(WAKE);
+      this.#wakeAt = undefined;
+      return;
+    }
+    const now = elapsed();
+    // An early timer is left alone, so that a debounce does not write in every call. A long overdue one may have been deleted.
+    if (this.#wakeAt !== undefined && this.#wakeAt <= due && now < this.#wakeAt + WAKE_MS_MAX) return;
+    this.#wakeAt = Math.min(due, now + WAKE_MS_MAX);
+    timers.set(WAKE, { after: Math.max(Math.ceil(this.#wakeAt - now), 0) }, WAKE);
+  }
+}

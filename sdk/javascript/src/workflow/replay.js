@@ -1,0 +1,200 @@
+// One execution of `run`. It matches steps with their rows, delivers stored results in their order, and writes nothing.
+
+import { CallSeries, whenIdle } from "../call.js";
+import { context } from "../context.js";
+import { StepError } from "./errors.js";
+import * as journal from "./journal.js";
+import { STEPS_MAX } from "./limits.js";
+
+/** @typedef {import("./journal.js").StepRecord} StepRecord */
+/** @typedef {import("./journal.js").Stall} Stall */
+/** @typedef {StepRecord["kind"]} Kind */
+
+/**
+ * A step as the code describes it.
+ *
+ * @typedef {object} StepDefinition
+ * @property {Kind} kind
+ * @property {string} name
+ * @property {{ run(): unknown, policy: import("./options.js").RetryPolicy }} [body]
+ * @property {number | undefined} [wakeAt] The end of a sleep or a timeout, if the step starts now.
+ * @property {{ workload: string, key: string, method: string, json: string }} [call]
+ */
+
+/** @typedef {StepDefinition & { count: number, row: StepRecord | undefined, frame: import("../context.js").Frame }} StepRequest */
+
+const METHODS = { do: "do", sleep: "sleep", wait: "waitFor", call: "call", compensation: "compensate", patch: "patched" };
+
+/** @param {{ kind: Kind, name: string }} step */
+export const labelOf = ({ kind, name }) => `step.${METHODS[kind]}("${name}")`;
+
+/** @param {{ name: string, count: number }} step */
+const identityOf = ({ name, count }) => `${count}:${name}`;
+
+/** Stops the caller without an exception, so that no `catch` or `finally` block runs. */
+export const never = () => new Promise(() => {});
+
+/** @param {StepRecord | undefined} row */
+const hasResult = (row) => row?.status === "completed" || row?.status === "failed";
+
+/** @param {StepRecord} row */
+function mustBeReached(row) {
+  if (row.skipped || row.status === "cancelled") return false;
+  return row.kind === "do" || row.kind === "call" || (row.kind === "wait" && hasResult(row));
+}
+
+export class Replay {
+  series = new CallSeries();
+  rows = journal.readSteps();
+  /** The rows that the journal check requires, and that the code has not reached. */
+  unreached = new Set(this.rows.filter(mustBeReached));
+  /** @type {Map<StepRequest, { resolve(value: unknown): void, reject(error: unknown): void }>} In the order in which they started. */
+  pending = new Map();
+  /** @type {Set<StepRequest>} The steps whose promises the code has not used. */
+  unawaited = new Set();
+  /** @type {StepRequest[]} */
+  compensations = [];
+  /** @type {StepRequest[]} The compensations and patches that have no row yet. */
+  markers = [];
+  /** @type {StepRecord[]} The rows that are marked as skipped, but were reached after all. */
+  reachedAgain = [];
+  /** @type {{ result: unknown } | { error: unknown } | undefined} */
+  end;
+  /** @type {Stall | undefined} */
+  stall;
+  /** @type {import("./attempt.js").Attempt | undefined} */
+  attempt;
+  /** Runs when the code starts a step, ends or stalls. */
+  onChange = () => {};
+  #stored = new Map(this.rows.map((row) => [identityOf(row), row]));
+  #stepCount = this.rows.length;
+  /** @type {Map<string, number>} The number of steps of each name that the code has reached. */
+  #counts = new Map();
+  /** @type {Map<string, boolean>} */
+  #patches = new Map();
+
+  /** @param {() => unknown} run */
+  start(run) {
+    const finish = (/** @type {Replay["end"]} */ end) => {
+      this.end = end;
+      this.onChange();
+    };
+    new Promise((resolve) => resolve(run())).then((result) => finish({ result }), (error) => finish({ error }));
+  }
+
+  /** Runs the code until it has ended, has stalled, or awaits only unfinished steps. */
+  async catchUp() {
+    for (;;) {
+      await whenIdle();
+      if (this.stall !== undefined || this.end !== undefined) return;
+      let next;
+      for (const request of this.pending.keys()) {
+        if (hasResult(request.row) && (next === undefined || (request.row?.order ?? -1) < (next.row?.order ?? -1))) next = request;
+      }
+      if (next !== undefined) this.#deliver(next);
+      else if (this.pending.size === 0) await new Promise((resolve) => (this.onChange = () => resolve(undefined)));
+      else return;
+    }
+  }
+
+  /**
+   * Stalls the run, whatever the code does next.
+   *
+   * @param {string} message
+   * @param {Stall["code"]} code
+   */
+  stop(message, code = "mistake") {
+    this.stall ??= { code, message };
+    this.onChange();
+  }
+
+  /**
+   * Returns the running step, or throws outside of a body.
+   *
+   * @param {string} subject
+   */
+  expectBody(subject) {
+    if (this.attempt?.isOpen) return this.attempt.step;
+    const message = `${subject} can be used only inside the body of step.do, because the rest of run is replayed in every turn: move this code into a step, and await it there`;
+    // A body that has timed out may still be running.
+    if (!context.current.isInStep) this.stop(message);
+    throw new Error(message);
+  }
+
+  /**
+   * Starts a step. The promise settles when its result is delivered.
+   *
+   * @param {StepDefinition} definition
+   */
+  step(definition) {
+    const request = this.#match(definition);
+    if (request === undefined) return never();
+    const promise = new Promise((resolve, reject) => this.pending.set(request, { resolve, reject }));
+    this.unawaited.add(request);
+    this.onChange();
+    const { row } = request;
+    // A step that overlapped with no other needs no wait for idleness, which would dominate the cost of a replay.
+    if (row !== undefined && hasResult(row) && row.rowCount === undefined && this.pending.size === 1) this.#deliver(request);
+    const then = (/** @type {[]} */ ...callbacks) => {
+      this.unawaited.delete(request);
+      return Promise.prototype.then.apply(promise, callbacks);
+    };
+    // `await` calls `then` only if the constructor is not Promise.
+    return Object.assign(promise, { constructor: undefined, then });
+  }
+
+  /** @param {StepDefinition} definition */
+  compensate(definition) {
+    const request = this.#match(definition);
+    if (request === undefined) return;
+    this.compensations.push(request);
+    if (request.row === undefined) this.markers.push(request);
+  }
+
+  /** @param {string} id */
+  patched(id) {
+    const name = `$patch:${id}`;
+    if (!this.#patches.has(id)) {
+      const isPatched = this.#stored.has(identityOf({ name, count: 0 })) || this.unreached.size === 0;
+      const request = isPatched ? this.#match({ kind: "patch", name }) : undefined;
+      if (request !== undefined && request.row === undefined) this.markers.push(request);
+      this.#patches.set(id, isPatched);
+    }
+    return this.#patches.get(id);
+  }
+
+  /**
+   * Finds the row of a step, if it has one. Returns undefined if the step cannot start.
+   *
+   * @param {StepDefinition} definition
+   * @returns {StepRequest | undefined}
+   */
+  #match(definition) {
+    const { kind, name } = definition;
+    if (this.attempt?.isOpen) this.stop(`${labelOf(definition)} started while the body of ${labelOf(this.attempt.step)} was running: steps cannot be nested`);
+    if (this.stall !== undefined || context.current.isInStep) return undefined;
+    const count = this.#counts.get(name) ?? 0;
+    this.#counts.set(name, count + 1);
+    const row = this.#stored.get(identityOf({ name, count }));
+    if (row !== undefined && row.kind !== kind) {
+      this.stop(`the journal has ${labelOf(row)} where this version calls ${labelOf(definition)}: give the step a new name, or deploy the version that ran it`, "diverged");
+    } else if (row === undefined && ++this.#stepCount > STEPS_MAX) {
+      this.stop(`${labelOf(definition)} exceeds the limit of ${STEPS_MAX} steps in a run: do more work in each step, or continue in a run with another key`);
+    } else if (kind === "wait" && [...this.pending.keys()].some((other) => other.kind === kind && other.name === name)) {
+      this.stop(`two steps wait for the signal "${name}". A wait that loses a race stays pending: keep its promise, or use its timeout option`);
+    } else {
+      if (row !== undefined) this.unreached.delete(row);
+      if (row?.skipped) this.reachedAgain.push(row);
+      return Object.assign(definition, { count, row, frame: context.current });
+    }
+    return undefined;
+  }
+
+  /** @param {StepRequest} request */
+  #deliver(request) {
+    const [promise, row] = [this.pending.get(request), /** @type {StepRecord} */ (request.row)];
+    this.pending.delete(request);
+    if (row.status === "completed") promise?.resolve(journal.readOutput(row.index));
+    else promise?.reject(new StepError(row));
+  }
+}

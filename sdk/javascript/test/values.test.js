@@ -1,0 +1,44 @@
+// A value comes back as it was, or is rejected, or causes a warning (F6).
+
+import assert from "node:assert/strict";
+import { it } from "node:test";
+
+import { call, Durable } from "@shardloom/guest";
+
+import { world } from "../testing/world.js";
+
+class Money {
+  currency = "EUR";
+  #cents = 500;
+  get cents() {
+    return this.#cents;
+  }
+}
+const CHANGED = [Buffer.from("hi"), Object.assign(new Error("no funds"), { code: "declined" }), new Money(), new URL("https://example.com/"), { a: 1, f() {} }];
+const PLACES = [(value) => value, (value) => [1, { deep: [value] }]];
+const USES = [(self, value) => self.state.set("a", value), (_, value) => value, (self, value) => self.send("other", "k").note(value), (self, value) => self.publish("e", value)];
+
+function use(strict, action, value) {
+  class Holder extends Durable {
+    static strict = strict;
+    @call use() {
+      return action(this, value);
+    }
+  }
+  world.reset();
+  return world.object(Holder, "k").use();
+}
+
+it("a strict class rejects every value that JSON changes, wherever it is used", async () => {
+  for (const action of USES) {
+    for (const value of PLACES.flatMap((place) => CHANGED.map(place))) await assert.rejects(use(true, action, value), /must be JSON/);
+    await use(true, action, [{ a: null, b: undefined, toJSON: 1 }, Object.create(null), new (class { x = 1; })()]);
+  }
+});
+
+it("another class accepts them with a warning", async () => {
+  for (const value of CHANGED) {
+    await use(false, USES[0], value);
+    assert.match(world.logged[0].message, /the value of "a" must be JSON/);
+  }
+});

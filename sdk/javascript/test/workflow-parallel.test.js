@@ -1,0 +1,147 @@
+// Combined steps, `step.call` and resident runs.
+
+import assert from "node:assert/strict";
+import { beforeEach, describe, it } from "node:test";
+
+import { call, Conflict, internal } from "@shardloom/guest";
+import { Workflow } from "@shardloom/guest/workflow";
+
+import { world } from "../testing/world.js";
+import { assertStalled, outline, ownState, started, workflowOf } from "./workflow/runs.js";
+
+beforeEach(() => world.reset());
+
+describe("combined steps", () => {
+  it("overlap their sleeps and waits with bodies", async () => {
+    const run = await started((step) => Promise.all([step.sleep("a", "1m"), step.sleep("b", "1m"), step.waitFor("go"), step.do("c", () => 3)]));
+    await run.signal("go", 2);
+    await world.advance("1m");
+    assert.deepEqual((await run.status()).result, [null, null, 2, 3]);
+  });
+
+  it("start over several turns if there are many", async () => {
+    const run = await started(async (step) => (await Promise.all(Array.from({ length: 250 }, () => step.sleep("pause", "1m")))).length);
+    await world.advance("1m");
+    assert.equal((await run.status()).result, 250);
+  });
+
+  for (const order of [["a", "b"], ["b", "a"]]) {
+    it(`replay a race with the same winner, ${order[0]}`, async () => {
+      const winners = [];
+      const run = await started(async (step) => {
+        winners.push(await Promise.race([step.waitFor("a"), step.waitFor("b")]));
+        await step.sleep("pause", "1m");
+      });
+      for (const name of order) await run.signal(name, name);
+      await world.advance("1m");
+      assert.deepEqual([winners, await outline(run)], [[order[0], order[0]], ["a completed", "b completed", "pause completed"]]);
+    });
+  }
+
+  it("stall if two wait for one signal", async () => {
+    await assertStalled(await started((step) => Promise.all([step.waitFor("a"), step.waitFor("a")])), "mistake", /two steps wait/);
+  });
+});
+
+describe("step.call", () => {
+  class Shop extends Workflow {
+    run(step, method, count, workload = world.place.workload) {
+      return step.call("reserve", workload, "stock")[method](count).catch((error) => [error.code, error.cause.message]);
+    }
+    @internal reserve(count) {
+      this.state.set("reserved", (this.state.get("reserved") ?? 0) + count);
+      if (count === 0) throw new Conflict("sold out");
+      return "x".repeat(count);
+    }
+    @call forge(ticket) {
+      this.send("k").$reply(ticket, { result: "forged" });
+    }
+    @call forget() {
+      this.erase();
+    }
+  }
+  const [run, stock] = [world.object(Shop, "k"), world.object(Shop, "stock")];
+  async function settle() {
+    await world.advance(0);
+    const replies = await world.deliver();
+    await world.advance(0);
+    return replies;
+  }
+
+  it("returns the result, or the failure without its writes", async () => {
+    for (const [count, result, state] of [[2, "xx", { reserved: 2 }], [0, ["conflict", "sold out"], {}]]) {
+      world.reset();
+      await run.start("reserve", count);
+      await settle();
+      assert.deepEqual([(await run.status()).result, ownState(stock)], [result, state]);
+    }
+  });
+
+  it("stalls after its timeout, is never sent again, and continues with a late reply", async () => {
+    await run.start("reserve", 1);
+    for (let round = 0; round < 2; round++) {
+      await run.$resume();
+      await world.advance("10m");
+      await assertStalled(run, "timeout");
+    }
+    await settle();
+    assert.deepEqual([(await run.status()).result, ownState(stock)], ["x", { reserved: 1 }]);
+  });
+
+  it("ignores a reply from another sender", async () => {
+    const { id } = await run.start("reserve", 1, "other");
+    await stock.forge(`${id}:0:1`);
+    assert.equal((await settle()).length, 1);
+    assert.deepEqual(await outline(run), ["reserve waiting"]);
+  });
+
+  it("ignores a reply for an erased run", async () => {
+    await run.start("reserve", 1);
+    await world.advance(0);
+    await run.forget();
+    await run.start("reserve", 2);
+    await settle();
+    assert.deepEqual([(await run.status()).result, ownState(stock)], ["xx", { reserved: 3 }]);
+  });
+
+  it("leaves a dead letter for a large reply or an unknown method", async () => {
+    for (const [method, pattern] of [["reserve", /bytes/], ["missing", /no public method/]]) {
+      world.reset();
+      await run.start(method, 50_000);
+      assert.match((await settle())[0].val, pattern);
+      assert.deepEqual([await outline(run), ownState(stock)], [["reserve waiting"], {}]);
+    }
+  });
+
+  it("stalls without a grant", async () => {
+    world.grants = [];
+    await run.start("reserve", 1, "other");
+    await settle();
+    await assertStalled(run, "host", /--grant call:other/);
+    world.grants = undefined;
+    await run.$resume();
+    await settle();
+    assert.equal(world.messages().length, 1);
+  });
+});
+
+it("a resident run replays only after it has lost its instance (F14)", async () => {
+  world.classes.replaysWorkflows = false;
+  let replays = 0;
+  async function count(step) {
+    replays++;
+    for (let index = 0; index < 20; index++) {
+      await step.do("add", () => this.state.set("sum", (this.state.get("sum") ?? 0) + 1));
+      if (index % 10 === 5) await step.waitFor("go");
+    }
+  }
+  const run = world.object(workflowOf(count, { settings: { resident: true } }), "k");
+  await run.start();
+  for (const evicts of [false, true]) {
+    await world.advance(0);
+    if (evicts) run.$evict();
+    await run.signal("go");
+  }
+  await world.advance(0);
+  assert.deepEqual([replays, ownState(run)], [2, { sum: 20 }]);
+});

@@ -1,0 +1,233 @@
+"""One execution of `run`. It matches steps with their rows, delivers stored results, and writes nothing."""
+
+from __future__ import annotations
+
+import asyncio
+from collections import Counter
+from collections.abc import Awaitable, Callable, Coroutine
+from contextvars import Context, copy_context
+from dataclasses import dataclass, field
+from typing import Any
+
+from .errors import StepError, describe
+from .journal import Journal
+from .rows import Stall, StepKind, StepStatus
+from .tasks import close_loop, new_loop, run_until_idle
+
+#: Steps per run. A replay visits all of them.
+STEPS_MAX = 1000
+
+
+@dataclass(frozen=True)
+class StepBody:
+    run: Callable[[], Any]
+    encode: Callable[[Any], bytes]
+    retries: int
+    has_own_retries: bool
+    backoff_ms: int
+    max_backoff_ms: int
+    timeout_ms: int
+    variables: Context = field(default_factory=copy_context)
+
+
+@dataclass(frozen=True)
+class StepCall:
+    workload: str
+    key: str
+    method: str
+    arguments: bytes
+
+
+@dataclass(eq=False)
+class StepRequest:
+    """A step as the code describes it."""
+
+    kind: StepKind
+    name: str
+    body: StepBody | None = None
+    call: StepCall | None = None
+    #: The end of a sleep or a timeout, if the step starts now.
+    wake_at: int | None = None
+    count: int = 0
+    row: StepStatus | None = None
+
+    @property
+    def needs_start(self) -> bool:
+        """A resume sets a step without a body to `retrying` too."""
+        return self.row is None or (self.body is None and self.row["status"] == "retrying")
+
+
+class Replay:
+    def __init__(self, journal: Journal) -> None:
+        self.journal = journal
+        self.loop = new_loop()
+        #: The rows that the journal check requires, and that the code has not reached, by index.
+        self.unreached = {row["index"]: row for row in journal.steps if _must_be_reached(row)}
+        #: In the order in which they started.
+        self.pending: dict[StepRequest, asyncio.Future[None]] = {}
+        self.unawaited: dict[StepRequest, Coroutine[Any, Any, Any]] = {}
+        self.compensations: list[StepRequest] = []
+        #: The compensations and patches that have no row yet.
+        self.markers: list[StepRequest] = []
+        #: The rows that are marked as skipped, but were reached after all.
+        self.reached_again: list[StepStatus] = []
+        #: The result of `run`, or its error.
+        self.end: tuple[Any, BaseException | None] | None = None
+        self.stall: Stall | None = None
+        #: The step whose body is running.
+        self.running: StepStatus | None = None
+        #: Whether coroutines are being closed, so that their steps and mistakes do not count.
+        self.is_closing = False
+        self._stored = {(row["name"], row["count"]): row for row in journal.steps}
+        self._step_count = len(journal.steps)
+        self._counts: Counter[str] = Counter()
+        self._patches: dict[str, bool] = {}
+        self._change: asyncio.Future[None] = self.loop.create_future()
+        #: Keeps the tasks alive that wait for good, so that only `close` runs their cleanup code.
+        self._never: list[asyncio.Future[None]] = []
+
+    def start(self, run: Callable[[], Awaitable[Any]]) -> None:
+        async def execute() -> None:
+            try:
+                self.end = await run(), None
+            except (Exception, asyncio.CancelledError) as error:
+                self.end = None, error
+            self._notify()
+
+        self._task = self.loop.create_task(execute())
+
+    def close(self) -> None:
+        self.is_closing = True
+        close_loop(self.loop)
+        for coroutine in self.unawaited.values():
+            coroutine.close()
+
+    def changed(self) -> asyncio.Future[None]:
+        """Completes when the code starts a step, ends or stalls."""
+        self._change = self.loop.create_future()
+        return self._change
+
+    def catch_up(self) -> None:
+        """Runs the code until it has ended, has stalled, or awaits only unfinished steps."""
+        while True:
+            run_until_idle(self.loop)
+            self._forget_cancelled()
+            if self.stall or self.end:
+                return
+            rows = {step: step.row for step in self.pending if step.row}
+            orders = {step: row.get("order", -1) for step, row in rows.items() if _has_result(row)}
+            if orders:
+                self.pending.pop(min(orders, key=orders.__getitem__)).set_result(None)
+            elif self.pending:
+                return
+            else:
+                self.loop.run_until_complete(self.changed())
+
+    def stop(self, message: str, code: str = "mistake") -> None:
+        """Stalls the run, whatever the code does next."""
+        if not self.stall and not self.is_closing:
+            self.stall = {"code": code, "message": message}
+            self._notify()
+
+    def never(self) -> Awaitable[Any]:
+        self._never.append(self.loop.create_future())
+        return self._never[-1]
+
+    def expect_body(self, member: str) -> StepStatus:
+        if self.running is None:
+            message = f"step.{member} is available only inside the body of `step.do`"
+            self.stop(message)
+            raise RuntimeError(message)
+        return self.running
+
+    def step(self, request: StepRequest, read: Callable[[bytes | None], Any]) -> Awaitable[Any]:
+        """Starts a step immediately. `read` converts its output."""
+        if not self._match(request):
+            return self.never()
+        delivery, row = self.loop.create_future(), request.row
+        if row and _has_result(row) and "rowCount" not in row and not self.pending:
+            # It overlapped with no other step, so it needs no pass through the loop.
+            delivery.set_result(None)
+        else:
+            self.pending[request] = delivery
+        self._notify()
+        self.unawaited[request] = self._result(request, delivery, read)
+        return self.unawaited[request]
+
+    def compensate(self, request: StepRequest) -> None:
+        if self._match(request):
+            self.compensations.append(request)
+            if request.row is None:
+                self.markers.append(request)
+
+    def patched(self, id: str) -> bool:
+        if id not in self._patches:
+            request = StepRequest("patch", f"$patch:{id}")
+            self._patches[id] = (request.name, 0) in self._stored or not self.unreached
+            if self._patches[id] and self._match(request) and request.row is None:
+                self.markers.append(request)
+        return self._patches[id]
+
+    async def _result(
+        self, request: StepRequest, delivery: asyncio.Future[None], read: Callable[[bytes | None], Any]
+    ) -> Any:
+        del self.unawaited[request]
+        await delivery
+        row = request.row
+        assert row
+        if row["status"] == "failed":
+            raise StepError(row["name"], row.get("error", ""), row.get("code", "failed"), row.get("cause"))
+        try:
+            return read(self.journal.output(row))
+        except TypeError as error:
+            # A signal of another type is its sender's mistake, which `run` may handle.
+            if request.kind == "wait":
+                raise
+            self.stop(describe(error))
+        return await self.never()
+
+    def _match(self, request: StepRequest) -> bool:
+        """Finds the row of a step, if it has one. Returns false if the step cannot start."""
+        kind, name = request.kind, request.name
+        if self.running:
+            self.stop(f'the step "{name}" started inside "{self.running["name"]}": steps cannot be nested')
+        if self.stall or self.is_closing:
+            return False
+        request.count = self._counts[name]
+        self._counts[name] += 1
+        request.row = row = self._stored.get((name, request.count))
+        self._step_count += row is None
+        if kind == "wait":
+            self._forget_cancelled()
+        if row and row["kind"] != kind:
+            self.stop(
+                f'the step "{name}" is a {kind} in this version, but a {row["kind"]} in the journal: '
+                "rename the step, or roll back the deploy",
+                "diverged",
+            )
+        elif self._step_count > STEPS_MAX:
+            self.stop(f"a run can have at most {STEPS_MAX} steps: continue in a new run")
+        elif kind == "wait" and any((other.kind, other.name) == (kind, name) for other in self.pending):
+            self.stop(f'two steps wait for the signal "{name}": cancel the task of a wait that loses a race')
+        elif row:
+            self.unreached.pop(row["index"], None)
+            if "skipped" in row:
+                self.reached_again.append(row)
+        return not self.stall
+
+    def _forget_cancelled(self) -> None:
+        self.pending = {step: delivery for step, delivery in self.pending.items() if not delivery.cancelled()}
+
+    def _notify(self) -> None:
+        if not self._change.done() and not self.is_closing:
+            self._change.set_result(None)
+
+
+def _has_result(row: StepStatus) -> bool:
+    return row["status"] in ("completed", "failed")
+
+
+def _must_be_reached(row: StepStatus) -> bool:
+    if "skipped" in row or row["status"] == "cancelled":
+        return False
+    return row["kind"] in ("do", "call") or (row["kind"] == "wait" and _has_result(row))
