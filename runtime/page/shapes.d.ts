@@ -34,4 +34,6 @@ export type Message = Schemas["Message"];
 export type Messages = Schemas["Messages"];
 export type Objects = Schemas["Objects"];
 export type WorkflowDetails = Schemas["WorkflowDetails"];
+export type WorkflowRun = Schemas["WorkflowRun"];
+export type WorkflowRuns = Schemas["WorkflowRuns"];
 export type WorkflowStep = Schemas["WorkflowStep"];

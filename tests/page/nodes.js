@@ -23,8 +23,8 @@ const POLL_MS = 50;
  * @param {() => Promise<T> | T} condition
  * @returns {Promise<NonNullable<T>>}
  */
-export async function until(what, condition) {
-  const end = Date.now() + WAIT_MS_MAX;
+export async function until(what, condition, { timeoutMs = WAIT_MS_MAX, pollMs = POLL_MS } = {}) {
+  const end = Date.now() + timeoutMs;
   let last = "";
   while (Date.now() < end) {
     try {
@@ -33,9 +33,9 @@ export async function until(what, condition) {
     } catch (error) {
       last = String(error);
     }
-    await new Promise((go) => setTimeout(go, POLL_MS));
+    await new Promise((go) => setTimeout(go, pollMs));
   }
-  throw new Error(`${what}: not within ${WAIT_MS_MAX / 1000} s. ${last}`);
+  throw new Error(`${what}: not within ${timeoutMs / 1000} s. ${last}`);
 }
 
 /** A component of the repository that was built by `cargo xtask guests`. */

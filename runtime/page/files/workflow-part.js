@@ -1,10 +1,11 @@
 // The status and steps of an object that is a workflow run.
 
-import { changeTimer } from "./actions.js";
 import { Failure, may, read } from "./api.js";
-import { command, doing } from "./doing.js";
+import { command } from "./doing.js";
 import { beginning, cell, fill, list, make, say, table } from "./dom.js";
 import { ago, count, latency, moment, quoted, segment, span } from "./words.js";
+import { FINISHED, workflowActions } from "./workflow-actions.js";
+import { statusText } from "./workflow-runs.js";
 
 /** @import { WorkflowDetails, WorkflowStep } from '../shapes.js' */
 
@@ -14,7 +15,6 @@ const REFRESH_MS = 1_000;
 const VALUE_CHARS_MAX = 2_000;
 /** Durations from this many milliseconds are shown without fractions of a second. */
 const LONG_STEP_MS = 60_000;
-const FINISHED = ["completed", "failed", "cancelled"];
 const COLUMNS = ["Step", "Kind", "Status", "Attempts", "Started", "Duration", "Error"];
 
 /** @type {Record<string, string>} the meaning of an unfinished step's wake time, by its status */
@@ -31,7 +31,8 @@ const WAKE_LABELS = { retrying: "next attempt", sleeping: "wakes", waiting: "tim
 export function workflowPart(name, key, signal) {
   const status = make("p", { role: "status" });
   const error = make("p", { class: "result" });
-  const problem = make("div", { class: "stack" });
+  const problem = make("p", { class: "result bad" });
+  const actions = workflowActions(name, key, () => void refresh());
   const signals = make("p", { class: "note" });
   const steps = table("Workflow steps", COLUMNS);
   const values = make("div", { class: "stack" });
@@ -45,6 +46,7 @@ export function workflowPart(name, key, signal) {
     problem,
     steps.element,
     signals,
+    actions.element,
     make(
       "div",
       { class: "row" },
@@ -57,7 +59,6 @@ export function workflowPart(name, key, signal) {
   );
   let timeout = 0;
   let latestRead = 0;
-  let shownProblem = "";
 
   /**
    * @param {boolean} withValues
@@ -75,7 +76,7 @@ export function workflowPart(name, key, signal) {
         const details = await readRun(false);
         if (thisRead !== latestRead) return;
         show(details);
-        if (FINISHED.includes(details.run.status)) return;
+        if (FINISHED.includes(details.run.status) && !details.run.compensating) return;
       } catch (failure) {
         if (thisRead !== latestRead) return;
         if (failure instanceof Failure && failure.status >= 400 && failure.status < 500) {
@@ -97,30 +98,17 @@ export function workflowPart(name, key, signal) {
     const started = run.started_unix_ms ? ` Started ${moment(run.started_unix_ms)}.` : "";
     const isFinished = FINISHED.includes(run.status);
     const finished = isFinished && run.updated_unix_ms ? ` Finished ${moment(run.updated_unix_ms)}.` : "";
-    say(status, `Status: ${run.status}.${started}${finished}`);
+    say(status, `Status: ${statusText(run)}.${started}${finished}`);
     const isCancelled = run.status === "cancelled";
     error.classList.toggle("bad", !isCancelled);
     say(error, run.error ? `${isCancelled ? "Reason" : "Error"}: ${run.error}` : "");
-    showProblem(details);
+    say(problem, describeProblem(details));
+    actions.show(run, Boolean(run.stall) || details.is_timer_missing);
     steps.element.hidden = details.steps.length === 0;
     list(steps.body, [...details.steps.entries()], ([index]) => String(index), stepRow);
     const pending = details.signals.map((pendingSignal) => pendingSignal.name).join(", ");
     const more = details.more_signals > 0 ? `, and ${details.more_signals} more` : "";
     say(signals, pending && `Pending signals: ${pending}${more}`);
-  }
-
-  /** @param {WorkflowDetails} details */
-  function showProblem(details) {
-    const text = describeProblem(details);
-    // Replacing the button on each refresh would take the focus from it.
-    if (text === shownProblem) return;
-    shownProblem = text;
-    const { timer } = details;
-    const retry =
-      timer && !timer.due_unix_ms
-        ? doing({ ...changeTimer(name, key, timer.name, "run"), label: "Retry turn" })
-        : null;
-    fill(problem, text && make("p", { class: "bad" }, text), retry);
   }
 
   async function loadValues() {
@@ -147,14 +135,11 @@ export function workflowPart(name, key, signal) {
  *
  * @param {WorkflowDetails} details
  */
-function describeProblem({ timer, is_paused: isPaused, is_timer_missing: isTimerMissing }) {
+function describeProblem({ run, timer, is_paused: isPaused, is_timer_missing: isTimerMissing }) {
   const paused = isPaused ? "The workload's timers are paused. " : "";
-  if (isTimerMissing) {
-    const remedy = "To resume it, repeat start with the same input, or send a signal.";
-    return `${paused}The run is stalled, because its timer was deleted. ${remedy}`;
-  }
+  if (run.stall) return `${paused}The run is stalled (${run.stall.code}): ${run.stall.message}`;
+  if (isTimerMissing) return `${paused}The run is stalled, because its timer was deleted.`;
   const error = timer?.trouble ?? "no error was recorded";
-  if (timer && !timer.due_unix_ms) return `${paused}The turn was dead-lettered: ${error}`;
   if (timer && timer.tries > 0) return `${paused}The turn failed ${count(timer.tries, "time")}: ${error}`;
   return paused;
 }
@@ -166,9 +151,18 @@ function stepRow() {
   const show = (/** @type {[number, WorkflowStep]} */ [, step]) => {
     const texts = stepTexts(step);
     for (const [index, stepCell] of cells.entries()) say(stepCell, texts[index] ?? "–");
-    element.classList.toggle("bad", step.status === "failed");
+    element.classList.toggle("bad", step.status === "failed" || step.stalled);
   };
   return { element, show };
+}
+
+/** @param {WorkflowStep} step */
+function stepStatus({ kind, status, stalled, timed_out: hasTimedOut, wake_unix_ms: wake }) {
+  if (stalled) return "stalled";
+  if (hasTimedOut) return "timed out";
+  if (kind === "compensation" && status === "waiting") return "registered";
+  if (kind === "compensation" && status === "cancelled") return "not run";
+  return wake && WAKE_LABELS[status] ? `${status}, ${WAKE_LABELS[status]} ${ago(wake)}` : status;
 }
 
 /**
@@ -178,14 +172,12 @@ function stepRow() {
  * @returns {(string | null | undefined)[]}
  */
 function stepTexts(step) {
-  const { started_unix_ms: started, finished_unix_ms: finished, wake_unix_ms: wake } = step;
-  const wakeLabel = WAKE_LABELS[step.status];
-  const status = wake && wakeLabel ? `${step.status}, ${wakeLabel} ${ago(wake)}` : step.status;
+  const { started_unix_ms: started, finished_unix_ms: finished } = step;
   const ms = started && finished ? finished - started : undefined;
   return [
     step.count > 0 ? `${step.name} #${step.count + 1}` : step.name,
     step.kind,
-    step.timed_out ? "timed out" : status,
+    stepStatus(step) + (step.skipped ? ", skipped" : ""),
     step.attempts > 0 ? String(step.attempts) : null,
     started ? moment(started) : null,
     ms !== undefined && ms >= LONG_STEP_MS ? span(ms / 1000) : latency(ms),

@@ -9,6 +9,7 @@ import { givenUpPart } from "./given-up-part.js";
 import { logPart } from "./log-part.js";
 import { versionCard } from "./version-card.js";
 import { ago, clock, count, segment } from "./words.js";
+import { workflowRuns } from "./workflow-runs.js";
 
 /** @import { Workload, WorkloadDetails } from '../shapes.js' */
 
@@ -169,6 +170,7 @@ function one(name, signal) {
     versions,
     make("div", { class: "card" }, actions),
     past,
+    workflowRuns(name, signal),
     givenUpPart(name, signal),
     logPart(name, signal),
     endPart(name, signal),

@@ -58,7 +58,9 @@ pub const FILES: &[File] = files![
     "version-card.js",
     "why-panel.js",
     "words.js",
+    "workflow-actions.js",
     "workflow-part.js",
+    "workflow-runs.js",
     "workloads-view.js",
 ];
 

@@ -317,10 +317,8 @@ describe("the page", { skip, timeout: 300_000 }, () => {
 
     // The guest rejects `refuse`, which dead-letters the timer at once.
     await nodes.command("call", "orders", "o1", "set", "--body", "$workflow +0 refuse 1");
-    await card.getByText("The turn was dead-lettered").waitFor();
-    await card.getByText("shardloom timers orders o1 --run '$workflow'").waitFor();
-    await card.getByRole("button", { name: "Retry turn" }).click();
-    await page.getByText("Timer $workflow triggered.").waitFor();
+    await card.getByText("The run is stalled (dead-letter)").waitFor();
+    await card.getByText("shardloom workflow resume orders o1").waitFor();
 
     await write({
       run: { ...run, status: "completed" },
@@ -331,7 +329,7 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     await card.getByText("Status: completed.").waitFor();
     assert.deepEqual(await cells("Status"), ["completed", "timed out"]);
     assert.deepEqual(await cells("Duration"), ["250 ms", "–"]);
-    assert.equal(await card.getByText("dead-lettered").count(), 0);
+    assert.equal(await card.getByText("dead-letter").count(), 0);
     assert.equal(await reads(), 0);
 
     await card.getByRole("button", { name: "Load input and result" }).click();
