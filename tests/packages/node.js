@@ -73,6 +73,29 @@ export class TestNode {
     throw new Error(`${method}: ${response.status} ${text}\n${logs.slice(-2_000)}`);
   }
 
+  /**
+   * Returns the index of the node that owns an object.
+   *
+   * @param {string} workload
+   * @param {string} key
+   * @param {string} query one of its queries
+   */
+  async owner(workload, key, query) {
+    const response = await fetch(this.url(`/v1/call/${workload}/${key}?method=${query}`));
+    if (!response.ok) throw new Error(await response.text());
+    return Number(/(\d+):/.exec(response.headers.get("shardloom-node-http"))[1]) - 1;
+  }
+
+  /**
+   * Returns a workload's workflow runs.
+   *
+   * @param {string} workload
+   * @param {string[]} filters of `shardloom workflow list`
+   */
+  async runs(workload, ...filters) {
+    return JSON.parse(await this.cluster.command("workflow", "list", workload, "--json", "--limit", "10000", ...filters)).runs;
+  }
+
   async stop() {
     await this.cluster.end();
     rmSync(this.#directory, { recursive: true, force: true });

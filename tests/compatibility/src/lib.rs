@@ -46,7 +46,7 @@ pub use record::{CLUSTERS, KEYS, WORKLOAD, record};
 pub use sql::{SQL, verify_sql};
 pub use tables::{ROW_PREFIX, TABLES, table_rows, verify_tables};
 pub use tarball::{components_in, unpack};
-pub use workflows::{PYTHON_WORKFLOW, TYPESCRIPT_WORKFLOW, verify_workflow};
+pub use workflows::{PYTHON_WORKFLOW, TYPESCRIPT_WORKFLOW, verify_rebuilt_workflow, verify_workflow};
 
 /// Returns the directory that has one subdirectory per recording.
 pub fn recordings() -> PathBuf {

@@ -61,15 +61,35 @@ pub fn verify_workflow(cli: &CommandLine) -> Result<()> {
     check_waiting(cli)?;
     cli.run(&["resume", WORKLOAD])?;
     approve(cli, UNAPPROVED)?;
-    for WaitingRun { key, .. } in RUNS {
-        let details = until("the run to complete", READY_TIMEOUT, || {
-            let details = show(cli, key)?;
-            ensure!(details["run"]["status"] == "completed", "{details}");
-            Ok(details)
-        })?;
-        ensure!(details["result"] == format!("{key} reserve ada reserve,charge,ship"), "{details}");
-    }
+    RUNS.iter().try_for_each(|run| check_result(cli, run.key))
+}
+
+/// Replaces the recorded component with a new build, and finishes the runs. Then checks that the recorded
+/// component finishes a run of the new build.
+pub fn verify_rebuilt_workflow(cluster: &Cluster, component: &Path) -> Result<()> {
+    cluster.deploy_file(component, WORKLOAD, &[])?;
+    let (cli, key) = (cluster.command_line(), "new");
+    verify_workflow(&cli)?;
+    ensure!(show(&cli, UNAPPROVED)?["run"]["version"].is_u64(), "the recorded library has run");
+    cli.run(&["workflow", "start", WORKLOAD, key, key])?;
+    wait_for_status(&cli, key, "waiting")?;
+    cli.run(&["rollback", WORKLOAD])?;
+    approve(&cli, key)?;
+    check_result(&cli, key)
+}
+
+fn check_result(cli: &CommandLine, key: &str) -> Result<()> {
+    let details = wait_for_status(cli, key, "completed")?;
+    ensure!(details["result"] == format!("{key} reserve ada reserve,charge,ship"), "{details}");
     Ok(())
+}
+
+fn wait_for_status(cli: &CommandLine, key: &str, status: &str) -> Result<Value> {
+    until("the run's status", READY_TIMEOUT, || {
+        let details = show(cli, key)?;
+        ensure!(details["run"]["status"] == status, "{details}");
+        Ok(details)
+    })
 }
 
 fn check_waiting(cli: &CommandLine) -> Result<()> {

@@ -55,6 +55,7 @@ pub mod cluster;
 mod cluster_cli;
 pub mod command_line;
 pub mod compile_cache;
+pub mod compilers;
 pub mod crash_points;
 pub mod damage;
 pub mod delay;

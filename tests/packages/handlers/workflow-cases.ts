@@ -1,9 +1,11 @@
 // Workflows whose behavior depends on the real engine or node. The input selects one.
 
-import { config, query } from "@shardloom/guest";
+import { call, config, query } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout";
+type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout" | "ask" | "count" | "steps";
+
+console.log("top-level code can log");
 
 export default class Cases extends Workflow {
   run(step: Step, name: Case, url = "") {
@@ -12,6 +14,34 @@ export default class Cases extends Workflow {
 
   @query attempts() {
     return this.state.list("attempt").map(([key]) => key);
+  }
+
+  @call add() {
+    this.state.set(`attempt ${this.attempts().length}`, true);
+    return this.attempts().length;
+  }
+
+  @call recurse(frames: number): number {
+    return frames === 0 ? 0 : 1 + this.recurse(frames - 1);
+  }
+
+  @call forget(url: string) {
+    void fetch(url);
+  }
+
+  private ask(step: Step) {
+    return step.call<{ add(): number } & Workflow>("add", "callee", this.key).add();
+  }
+
+  private count(step: Step, url: string) {
+    return step.do("request", async () => {
+      this.add();
+      await fetch(url);
+    });
+  }
+
+  private async steps(step: Step, count: string) {
+    for (let index = 0; index < Number(count); index++) await step.do("step", () => index);
   }
 
   private retry(step: Step) {

@@ -48,8 +48,9 @@ describe("a workflow on a node", { timeout: 600_000 }, () => {
     assert.equal((await reached(run, "completed")).result, false);
   });
 
-  it("fails a run that races a wait against setTimeout", async () => {
-    assert.match((await reached(await start("raceTimeout"), "failed")).error, /setTimeout in run cannot fire/);
+  it("stalls a run that races a wait against setTimeout", async () => {
+    const run = await start("raceTimeout");
+    assert.match(await until("the stall", async () => (await run.status()).stall?.message), /setTimeout in run cannot fire/);
   });
 
   it("closes the request of an attempt that times out", async () => {
@@ -81,10 +82,44 @@ describe("a workflow on a node", { timeout: 600_000 }, () => {
     assert.equal(result[0], `${id}:request:0`);
   });
 
-  it("fails on two steps at once (review case 12)", async () => {
+  it("cancels the loser of a race", async () => {
     const run = await start("race");
-    assert.match((await reached(run, "failed")).error, /Steps run one at a time/);
+    assert.deepEqual((await reached(run, "completed")).steps.map(({ status }) => status), ["cancelled", "completed"]);
     assert.deepEqual(await run.attempts(), []);
+  });
+
+  it("leaves a dead letter if the callee has no grant for its reply", async () => {
+    await node.cluster.command("deploy", component, "--name", "callee");
+    await node.cluster.command("deploy", component, "--name", "caller", "--grant", "call:callee");
+    const run = await start("ask", "ask", "caller");
+    await until("the dead letter", async () => /call:caller/.test(await node.cluster.command("messages", "callee", "--dead-letters")));
+    await node.cluster.command("deploy", component, "--name", "callee", "--grant", "call:caller");
+    await node.cluster.command("messages", "callee", "--retry-all");
+    assert.equal((await reached(run, "completed")).result, 1);
+  });
+
+  it("counts each failed run as an error of its version", async () => {
+    await node.cluster.command("deploy", component, "--name", "failing");
+    for (const key of "abc") await reached(await start("no such case", key, "failing"), "failed");
+    await until("three errors", async () => JSON.parse(await node.cluster.command("workloads", "failing", "--json")).versions[0].errors === 3);
+  });
+
+  it("starts a run while more steps wait than objects may be busy", async () => {
+    const keys = Array.from({ length: 300 }, (_, index) => `waiting-${index}`);
+    const runs = await Promise.all(keys.map((key) => start("count", key)));
+    await until("all requests", () => keys.every((key) => held.has(`/${key}`)));
+    await reached(await start("retry", "short"), "completed");
+    for (const key of keys) held.get(`/${key}`).end();
+    for (const run of runs) await reached(run, "completed");
+  });
+
+  it("recurses 2,500 frames deep", async () => {
+    assert.equal(await client.object("cases", "deep").recurse(2500), 2500);
+  });
+
+  it("warns about a request that is not awaited", async () => {
+    await client.object("cases", "forgetful").forget(`${mock.url}/forgotten`);
+    await until("the warning", async () => /cancelled.*await/.test(await node.cluster.command("logs", "cases")));
   });
 
   it("leaves a step that exceeds its deadline to the node's retries (review case 4)", async () => {

@@ -31,4 +31,5 @@ pub(super) const TESTS: &[&str] = &[
     "sql_databases_match_their_migrations",
     "typescript_workflow_runs_finish",
     "python_workflow_runs_finish",
+    "rebuilt_workflows::typescript",
 ];

@@ -7,10 +7,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, with_cluster};
+use shardloom_harness::compilers::{has_tool, with_compilers};
 use shardloom_harness::{ClusterOptions, artefacts};
 
 use crate::examples::slow_compile_options;
-use crate::projects::{edit, has_tool, run, run_ok, with_compilers};
+use crate::projects::{edit, run, run_ok};
 
 /// Timeout for load to reach the weigher.
 const LOAD_TIMEOUT: Duration = Duration::from_secs(120);

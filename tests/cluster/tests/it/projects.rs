@@ -11,8 +11,9 @@ use std::time::{Duration, SystemTime};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, with_cluster};
+use shardloom_harness::compilers::{has_tool, with_compilers};
 use shardloom_harness::process::clean_environment;
-use shardloom_harness::{ClusterOptions, artefacts, capability};
+use shardloom_harness::{ClusterOptions, artefacts};
 
 /// A C handler that stores a row and lists all rows that it can see.
 const CART: &str = r#"
@@ -44,34 +45,6 @@ SL_SERVE(answer)
 "#;
 
 const HOUR: Duration = Duration::from_secs(60 * 60);
-
-/// Returns the directory in which `cargo xtask guests` stores a compiler.
-fn tool(name: &str) -> PathBuf {
-    artefacts::workspace().join("target/tools").join(name)
-}
-
-/// Returns whether a compiler is installed. If not, prints that the test is skipped.
-pub(crate) fn has_tool(name: &str) -> bool {
-    let exists = tool(name).exists();
-    if !exists {
-        capability::skip(format_args!("{name} is missing: `cargo xtask guests` fetches it"));
-    }
-    exists
-}
-
-/// Runs a command with the compilers available, as if they were installed on the machine.
-pub(crate) fn with_compilers(command: &mut Command, directory: &Path) -> Result<Output> {
-    let packages = ["zig", "componentize-py"].map(tool);
-    command.env("PYTHONPATH", std::env::join_paths(packages)?);
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let programs = ["go/go/bin", "componentize-py/bin"].map(tool);
-    command.env("PATH", std::env::join_paths(programs.into_iter().chain(std::env::split_paths(&path)))?);
-    command.env("GOCACHE", tool("go-cache")).env("GOTOOLCHAIN", "local");
-    for cache in ["ZIG_GLOBAL_CACHE_DIR", "ZIG_LOCAL_CACHE_DIR"] {
-        command.env(cache, tool("zig-cache"));
-    }
-    command.current_dir(directory).output().context("cannot run the CLI")
-}
 
 pub(crate) fn run(cluster: &Cluster, args: &[&str]) -> Result<Output> {
     with_compilers(&mut cluster.cli_command(args)?, cluster.directory())

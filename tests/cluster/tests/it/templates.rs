@@ -6,10 +6,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::cluster::{Cluster, with_cluster};
+use shardloom_harness::compilers::{has_tool, with_compilers};
 use shardloom_harness::{ClusterOptions, artefacts};
 
 use crate::examples::slow_compile_options;
-use crate::projects::{has_tool, run, run_ok, with_compilers};
+use crate::projects::{run, run_ok};
 
 /// Timeout for a run to make progress on a loaded machine.
 const RUN_TIMEOUT: Duration = Duration::from_secs(120);

@@ -1,6 +1,7 @@
 //! Checks that this build opens and restores the data of released builds, and replies as they did.
 
 mod migration;
+mod rebuilt_workflows;
 mod recorded_cluster;
 mod tables;
 
