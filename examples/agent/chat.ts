@@ -48,7 +48,7 @@ export default class Chat extends Durable<{ part: TextPart }> {
     if (typeof stop === "string") return this.stop(stop);
     if (typeof ask !== "string") throw new Invalid('a message is {"ask": QUESTION} or {"stop": TEXT}');
     this.append({ role: "user", content: ask });
-    // A socket's next message waits for this one, so the answer runs in a call of its own.
+    // The answer runs in a timer, which a stop can cancel.
     this.timer("answer", 0).answer();
   }
 

@@ -110,8 +110,8 @@ impl TimerScheduler {
         self.schedule_early_scan(target, due_from(now));
     }
 
-    /// Frees the slot of a run until [`Self::unpark`], unless the workload has `parked_max` such runs. Returns
-    /// whether it did. The next step fills the slot.
+    /// Frees the slot of a run until [`Self::unpark`], unless the workload has `parked_max` such runs.
+    /// Returns whether it did. The next step fills the slot.
     pub fn park(&mut self, target: &WorkloadShard, parked_max: usize) -> bool {
         let queue = self.queue(target);
         let has_capacity = queue.parked < parked_max;

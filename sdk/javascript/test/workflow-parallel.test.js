@@ -38,6 +38,23 @@ describe("combined steps", () => {
     });
   }
 
+  it("stall if a race's loser has taken the signal of a later wait, and keep it for the fix", async () => {
+    let isFixed = false;
+    const run = await started(async (step) => {
+      const go = step.waitFor("go");
+      await Promise.race([go, step.sleep("patience", 0)]);
+      await step.sleep("pause", "1m");
+      return [isFixed && (await go), await step.waitFor("go", { timeout: 0 })];
+    });
+    await run.signal("go", "kept");
+    await world.advance("1m");
+    await assertStalled(run, "mistake", /loses a race/);
+    isFixed = true;
+    await run.$resume();
+    await world.advance(0);
+    assert.deepEqual((await run.status()).result, ["kept", null]);
+  });
+
   it("stall if two wait for one signal", async () => {
     await assertStalled(await started((step) => Promise.all([step.waitFor("a"), step.waitFor("a")])), "mistake", /two steps wait/);
   });

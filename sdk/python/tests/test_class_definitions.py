@@ -217,7 +217,6 @@ class Definitions(unittest.TestCase):
             ("class C(Workflow): ...", "must define `async def run"),
             ("class C(Workflow):\n    def run(self, step): ...", "must define `async def run"),
             ("class C(Workflow):\n    @call" + run, "without a decorator"),
-            ("class C(Workflow, resident=True):" + run, "cannot be resident"),
             ("class C(Workflow):" + run + "    def cancel(self): ...", "needs @call too"),
         ]:
             with self.subTest(source), self.assertRaisesRegex(TypeError, message):

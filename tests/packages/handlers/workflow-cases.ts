@@ -3,7 +3,7 @@
 import { call, config, query } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout" | "ask" | "count" | "steps";
+type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout" | "ask" | "count" | "steps" | "overlap";
 
 console.log("top-level code can log");
 
@@ -27,6 +27,10 @@ export default class Cases extends Workflow {
 
   @call forget(url: string) {
     void fetch(url);
+  }
+
+  private overlap(step: Step, url: string) {
+    return Promise.all([step.waitFor("go", { timeout: "3s" }), this.count(step, url)]);
   }
 
   private ask(step: Step) {

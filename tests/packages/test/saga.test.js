@@ -65,7 +65,7 @@ describe("strict sagas", { timeout: 1_200_000 }, () => {
     await until("three nodes", () => cluster.healthy(3), PATIENT);
 
     isPaymentDown = false;
-    test.diagnostic((await cluster.command("workflow", "resume", "orders", "--stalled")).trim());
+    test.diagnostic((await cluster.command("workflow", "resume", "orders", "--stalled")).match(/resumed.*/)[0]);
     await cluster.kill(1);
     test.diagnostic(`${accepted("/ship").size} orders had shipped when the node was killed`);
     assert.equal((await settled("orders")).filter(hasEnded).length, ORDERS.length);
@@ -106,7 +106,7 @@ describe("strict sagas", { timeout: 1_200_000 }, () => {
     const page = await browser.newPage();
     await page.goto(cluster.url(0, `/#token=${cluster.token}`));
     await page.getByRole("link", { name: "Workloads", exact: true }).click();
-    await page.getByRole("link", { name: "shop", exact: true }).first().click();
+    await page.locator('a[href="#workloads/shop"]').first().click();
     await page.locator(".runs").getByText("2 runs.").waitFor();
     await page.locator(".runs").getByLabel("Status").selectOption("stalled");
     await page.locator(".runs").getByText("1 run.").waitFor();

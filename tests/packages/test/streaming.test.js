@@ -109,6 +109,18 @@ describe("a streamed answer", { timeout: 900_000 }, () => {
     assert.ok(events.length > 0 && events.every((data) => "offset" in data), JSON.stringify(events));
   });
 
+  it("is stopped by a message that follows waiting ones", async (test) => {
+    holdAnswer("overtaken");
+    model.scripts.set("next", { tokens: ["answer"] });
+    const [chat, socket] = [client.object("chat", "overtaken"), await connect(test, "overtaken", "ada")];
+    socket.send(JSON.stringify({ ask: "overtaken" }));
+    await until("the first tokens", () => textOf(socket.messages.flatMap(({ part }) => part ?? [])) === "attempt 1");
+    for (const message of [{ ask: "next" }, { ask: "last" }, { stop: "cut" }]) socket.send(JSON.stringify(message));
+    const contents = async () => (await chat.history()).map(({ content }) => content).filter((content) => !["", "answer"].includes(content));
+    await until("the waiting messages", async () => (await contents()).includes("last"));
+    assert.deepEqual(await contents(), ["overtaken", "cut", "next", "last"]);
+  });
+
   it("is complete for a late subscriber, and restarts after a failover", async (test) => {
     const [release, socket] = [holdAnswer("failover"), await connect(test, "failover", "ada")];
     socket.send(JSON.stringify({ ask: "failover" }));

@@ -88,6 +88,15 @@ describe("a workflow on a node", { timeout: 600_000 }, () => {
     assert.deepEqual(await run.attempts(), []);
   });
 
+  it("accepts a timely signal that a body has delayed beyond the timeout", async () => {
+    const run = await start("overlap");
+    const response = await until("the request", () => held.get("/overlap"));
+    const [signalled, { steps }] = [run.signal("go", "timely"), await run.status()];
+    await until("the timeout", () => Date.now() > steps[0].wakeAt);
+    response.end();
+    assert.deepEqual([await signalled, (await reached(run, "completed")).result[0]], [true, "timely"]);
+  });
+
   it("leaves a dead letter if the callee has no grant for its reply", async () => {
     await node.cluster.command("deploy", component, "--name", "callee");
     await node.cluster.command("deploy", component, "--name", "caller", "--grant", "call:callee");

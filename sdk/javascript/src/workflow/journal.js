@@ -6,7 +6,7 @@ import * as timers from "../timers.js";
 import * as signals from "./signals.js";
 
 /** @typedef {import("./types.js").Stall} Stall */
-/** @typedef {import("./types.js").StepStatus & { order?: number, rowCount?: number, earlierAttempts?: number }} StepRecord */
+/** @typedef {import("./types.js").StepStatus & { order?: number, rowCount?: number, earlierAttempts?: number, extended?: boolean }} StepRecord */
 /** @typedef {{ stepIndex?: number, pending?: number[], completions?: number, hasStalled?: boolean, skipUnreached?: boolean }} RunProgress */
 /** @typedef {Omit<import("./types.js").RunSummary, "step" | "result" | "stall"> & RunProgress & { stall?: Stall & { at?: number } }} RunRecord */
 

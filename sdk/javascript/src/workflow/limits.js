@@ -12,6 +12,7 @@ export const MAX_BACKOFF_MS_DEFAULT = 5 * 60_000;
 export const TIMEOUT_MS_DEFAULT = 10 * 60_000;
 export const TIMEOUT_MS_MAX = 14 * 60_000;
 export const DEFERRALS_MAX = 20;
+export const SIGNAL_GRACE_MS = 1000;
 export const CALL_TIMEOUT_MS_DEFAULT = 10 * 60_000;
 
 export const STEPS_MAX = 1000;

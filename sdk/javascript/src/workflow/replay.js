@@ -5,6 +5,7 @@ import { context } from "../context.js";
 import { StepError } from "./errors.js";
 import * as journal from "./journal.js";
 import { STEPS_MAX } from "./limits.js";
+import { onRaceEnd } from "./races.js";
 
 /** @typedef {import("./journal.js").StepRecord} StepRecord */
 /** @typedef {import("./journal.js").Stall} Stall */
@@ -72,6 +73,8 @@ export class Replay {
   #counts = new Map();
   /** @type {Map<string, boolean>} */
   #patches = new Map();
+  /** @type {Set<StepRequest>} The waits that have lost a race, and that no code has awaited since. Their signals would be lost. */
+  #unread = new Set();
 
   /** @param {() => unknown} run */
   start(run) {
@@ -130,6 +133,8 @@ export class Replay {
     const request = this.#match(definition);
     if (request === undefined) return never();
     const promise = new Promise((resolve, reject) => this.pending.set(request, { resolve, reject }));
+    let readers = 0;
+    if (request.kind === "wait") onRaceEnd(promise, () => --readers === 0 && this.pending.has(request) && this.#unread.add(request));
     this.unawaited.add(request);
     this.onChange();
     const { row } = request;
@@ -137,6 +142,8 @@ export class Replay {
     if (row !== undefined && hasResult(row) && row.rowCount === undefined && this.pending.size === 1) this.#deliver(request);
     const then = (/** @type {[]} */ ...callbacks) => {
       this.unawaited.delete(request);
+      this.#unread.delete(request);
+      readers++;
       return Promise.prototype.then.apply(promise, callbacks);
     };
     // `await` calls `then` only if the constructor is not Promise.
@@ -171,7 +178,7 @@ export class Replay {
    */
   #match(definition) {
     const { kind, name } = definition;
-    if (this.attempt?.isOpen) this.stop(`${labelOf(definition)} started while the body of ${labelOf(this.attempt.step)} was running: steps cannot be nested`);
+    if (this.attempt?.isOpen) this.stop(`${labelOf(definition)} started while the body of ${labelOf(this.attempt.step)} was running: steps cannot be nested. A body can send a message with this.send`);
     if (this.stall !== undefined || context.current.isInStep) return undefined;
     const count = this.#counts.get(name) ?? 0;
     this.#counts.set(name, count + 1);
@@ -180,8 +187,8 @@ export class Replay {
       this.stop(`the journal has ${labelOf(row)} where this version calls ${labelOf(definition)}: give the step a new name, or deploy the version that ran it`, "diverged");
     } else if (row === undefined && ++this.#stepCount > STEPS_MAX) {
       this.stop(`${labelOf(definition)} exceeds the limit of ${STEPS_MAX} steps in a run: do more work in each step, or continue in a run with another key`);
-    } else if (kind === "wait" && [...this.pending.keys()].some((other) => other.kind === kind && other.name === name)) {
-      this.stop(`two steps wait for the signal "${name}". A wait that loses a race stays pending: keep its promise, or use its timeout option`);
+    } else if (kind === "wait" && [...this.pending.keys(), ...this.#unread].some((other) => other.kind === kind && other.name === name)) {
+      this.stop(`two steps wait for the signal "${name}". A wait that loses a race still takes the next signal: keep its promise, or use its timeout option`);
     } else {
       if (row !== undefined) this.unreached.delete(row);
       if (row?.skipped) this.reachedAgain.push(row);
@@ -194,6 +201,7 @@ export class Replay {
   #deliver(request) {
     const [promise, row] = [this.pending.get(request), /** @type {StepRecord} */ (request.row)];
     this.pending.delete(request);
+    if (row.timedOut) this.#unread.delete(request);
     if (row.status === "completed") promise?.resolve(journal.readOutput(row.index));
     else promise?.reject(new StepError(row));
   }

@@ -8,7 +8,7 @@ import { Attempt, stallStep } from "./attempt.js";
 import { sendCall } from "./calls.js";
 import { StepError, errorText, isBug, isRejection, logFailure } from "./errors.js";
 import * as journal from "./journal.js";
-import { STARTS_PER_TURN_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
+import { SIGNAL_GRACE_MS, STARTS_PER_TURN_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
 import { labelOf } from "./replay.js";
 import * as signals from "./signals.js";
 
@@ -179,7 +179,7 @@ export class Turn {
 
   /** @param {StepRecord} missing */
   #divergence(missing) {
-    const advice = "Deploy the version that ran it, guard a change with step.patched, cancel the run, or resume it with --skip-unreached";
+    const advice = "Deploy the version that ran it, guard the change with step.patched, or resume the run with --skip-unreached";
     return stall("diverged", `the journal has ${labelOf(missing)}, but this version does not reach it. ${advice}`);
   }
 
@@ -255,7 +255,7 @@ export class Turn {
     for (const { row, wakeAt } of pending.filter(({ kind }) => kind === "call")) {
       if (row.wakeAt === undefined && wakeAt !== undefined) this.#write(Object.assign(row, { wakeAt }));
       if ((row.wakeAt ?? Infinity) > Date.now()) continue;
-      return stall("timeout", `${labelOf(row)} has no reply yet: see \`shardloom messages ${row.target?.workload} --dead-letters\`. A late reply continues the run`);
+      return stall("timeout", `${labelOf(row)} has no reply yet: see \`shardloom messages ${row.target?.workload}\`. A late reply continues the run`);
     }
     return undefined;
   }
@@ -292,11 +292,20 @@ export class Turn {
     const status = await Promise.race([interruption, attempt.run()]);
     this.#hasWritten = true;
     if (status !== undefined) this.#finish(step.row, status);
+    this.#extendWaits();
     if (!isInterrupted) return undefined;
     if (replay.end !== undefined && "result" in replay.end) replay.stop(`run returned without awaiting ${labelOf(step)}: ${AWAIT_ADVICE}`);
     // Otherwise the next turn would run the body again, only to find the same mistake.
     if (replay.stall !== undefined) stallStep(step.row, replay.stall);
     return undefined;
+  }
+
+  /** Delays the timeouts that have passed during a body, because a timely signal may be queued behind this turn. */
+  #extendWaits() {
+    for (const { row } of this.#replay.pending.keys()) {
+      if (row?.kind !== "wait" || row.extended || (row.wakeAt ?? Infinity) > Date.now()) continue;
+      this.#write(Object.assign(row, { wakeAt: Date.now() + SIGNAL_GRACE_MS, extended: true }));
+    }
   }
 
   /** @param {StepRecord} row */

@@ -39,6 +39,7 @@ class StepStatus(_StepFields, total=False):
     error: str
     timedOut: bool
     deferrals: int
+    extended: bool
     code: str
     cause: dict[str, str]
     skipped: bool

@@ -28,6 +28,7 @@ from .tasks import pending_timeouts, running_loop
 #: Steps that one turn starts, and sleeps and waits that it completes. Their writes must fit in a transaction.
 STARTS_PER_TURN_MAX = 100
 WAITS_PER_TURN_MAX = 100
+SIGNAL_GRACE_MS = 1000
 
 OUTSIDE_STEP = "is not allowed in `run` outside a step, because `run` is replayed: move it into `step.do`"
 AWAIT_ADVICE = "`await` every step, and combine steps with `asyncio.gather` or tasks"
@@ -267,8 +268,8 @@ class Turn:
             if step.row["wakeAt"] <= now_ms():
                 raise _Stall(
                     "timeout",
-                    f'the step "{step.name}" has no reply yet: see `shardloom messages {step.call.workload} '
-                    "--dead-letters`. A late reply continues the run",
+                    f'the step "{step.name}" has no reply yet: see `shardloom messages {step.call.workload}`. '
+                    "A late reply continues the run",
                 )
 
     def _advance_bodies(self, pending: list[StepRequest]) -> _Suspension | None:
@@ -279,6 +280,7 @@ class Turn:
                 return _Suspension(pending)
             if row["status"] == "running":
                 Attempt(self._context, self._replay, row, body, self._is_strict).run()
+                self._extend_waits(pending)
                 self._journal.has_written = True
                 return None
         for row, _ in bodies:
@@ -292,6 +294,13 @@ class Turn:
             )
         times = (0 if row["status"] == "running" else row.get("wakeAt", math.inf) for row in _rows(pending))
         return _Suspension(pending, min(times))
+
+    def _extend_waits(self, pending: list[StepRequest]) -> None:
+        """Delays the timeouts that have passed during a body, because a timely signal may be queued."""
+        for row in _rows(pending):
+            if row["kind"] == "wait" and not row.get("extended") and row.get("wakeAt", math.inf) <= now_ms():
+                row["wakeAt"], row["extended"] = now_ms() + SIGNAL_GRACE_MS, True
+                self._journal.write_step(row)
 
     def _finish(self, end: _End) -> str | None:
         if (error := end.error) is None:
@@ -345,6 +354,5 @@ def _divergence(missing: StepStatus) -> _Stall:
     return _Stall(
         "diverged",
         f'the journal has the step "{missing["name"]}", but this version does not reach it. Deploy the '
-        "version that ran it, guard a change with step.patched, cancel the run, or resume it with "
-        "--skip-unreached",
+        "version that ran it, guard the change with step.patched, or resume the run with --skip-unreached",
     )

@@ -70,18 +70,18 @@ fn show_prints_steps_and_dead_letter() {
         cluster.cli(&["call", "orders", "it's 1", "set", "--body", "$workflow +0 refuse 1"])?;
         let text = cluster.wait("the dead letter", TIMEOUT, |cluster| {
             let text = cluster.cli(&["workflow", "show", "orders", "it's 1"])?;
-            ensure!(text.contains("the turn was dead-lettered: "), "{text}");
+            ensure!(text.contains("(dead-letter)"), "{text}");
             Ok(text)
         })?;
         let lines: Vec<String> =
             text.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" ")).collect();
         for expected in [
             "run it's 1 of orders (ID r1)",
-            "status running",
+            "status running, stalled",
             "updated 1970-01-01T00:00:02.000Z",
             r#"input ["tea\u{9b}",2]"#,
             r#"signal a/b {"by":"ada"} (pending)"#,
-            r"fix the cause, then retry it with `shardloom timers --run '$workflow' orders 'it'\''s 1'`",
+            r"fix the cause, then run `shardloom workflow resume orders 'it'\''s 1'`",
             "charge do completed 1 1970-01-01T00:00:01.000Z 250 ms - -",
             r"charge #2 do retrying 2 1970-01-01T00:00:01.250Z - 1970-01-01T00:00:09.000Z Error: \u{1b}[2J\nstalled",
         ] {
@@ -198,6 +198,7 @@ fn list_filters_and_pages_across_nodes() {
             (&["--status", "Canceled", "--limit", "2"], "o0 o3 next \"o3\""),
             (&["--status", "cancelled", "--after", "o3"], "o6 next null"),
             (&["--prefix", "o1"], "o1 next null"),
+            (&["--version", "7"], " next null"),
         ] {
             let listed = list(flags)?;
             ensure!(listed == expected, "{flags:?}: {listed}");

@@ -24,7 +24,7 @@ pub(super) struct RunSelection {
     /// Workload name.
     workload: String,
     /// Key of the run. Omit it to select runs with the filters, which needs the admin role.
-    #[arg(required_unless_present = "filter", conflicts_with_all = ["filter", "dry_run"])]
+    #[arg(conflicts_with_all = ["filter", "dry_run"])]
     key: Option<String>,
     #[command(flatten)]
     filter: RunFilter,
@@ -85,7 +85,10 @@ impl RunSelection {
 
     /// Changes the runs that match now. Repeating this after an interruption changes the rest.
     pub(super) fn change_all(&self, global: &Global, change: &RunChange) -> anyhow::Result<()> {
-        ensure!(self.filter.is_selective(), "--prefix is empty, and would select every run");
+        ensure!(
+            self.filter.is_selective(),
+            "give the KEY of a run, or select runs with --stalled, --status, --version or a --prefix that is not empty"
+        );
         let (client, workload, (method, participle)) = (global.client()?, &self.workload, change.verbs());
         let list = self.filter.list(&client, workload, None, usize::MAX)?;
         let keys: Vec<String> =
@@ -93,7 +96,13 @@ impl RunSelection {
         if self.dry_run {
             global.output().print(&json!({ "selected": keys }), || {
                 let lines: String = keys.iter().map(|key| format!("{}\n", escape_line(key))).collect();
-                format!("{lines}{} run(s) would be {participle}", keys.len())
+                let exception = match change {
+                    RunChange::Resume { .. } => {
+                        ", except failed runs that have started a later step or a compensation"
+                    }
+                    RunChange::Cancel { .. } => "",
+                };
+                format!("{lines}{} run(s) would be {participle}{exception}", keys.len())
             })?;
             return output::ensure_complete(list.unknown_shards);
         }
@@ -123,7 +132,11 @@ impl RunSelection {
             let lines: String = errors
                 .map(|(key, error)| format!("{}: {}\n", escape_line(key), escape_line(error)))
                 .collect();
-            format!("{lines}{participle} {} of {} run(s)", total.changed.len(), keys.len())
+            let rest = match keys.len().saturating_sub(total.changed.len() + total.errors.len()) {
+                0 => String::new(),
+                count => format!("; {count} no longer needed it"),
+            };
+            format!("{lines}{participle} {} of {} run(s){rest}", total.changed.len(), keys.len())
         })?;
         ensure!(total.errors.is_empty(), "{} run(s) could not be {participle}", total.errors.len());
         output::ensure_complete(list.unknown_shards)

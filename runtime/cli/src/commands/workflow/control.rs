@@ -5,7 +5,7 @@ use clap::Args;
 use serde_json::{Value, json};
 use shardloom_api::Code;
 use shardloom_api::text::escape_line;
-use shardloom_api::workflows::{CHANGE, WorkflowChange};
+use shardloom_api::workflows::{CHANGE, SHOW, WorkflowChange, WorkflowQuery, WorkflowRun};
 use shardloom_protocol::call::GuestFailure;
 
 use super::RunArgs;
@@ -56,9 +56,9 @@ pub(super) struct Signal {
 
 /// Resume stalled or failed runs.
 ///
-/// Fix the cause first. Completed steps do not run again. The step that stopped the run gets its retries back,
-/// and keeps its idempotency key. A failed run cannot be resumed once a later step or a compensation has
-/// started.
+/// Fix the cause first. Completed steps do not run again. The step that stopped the run gets its retries
+/// back, and keeps its idempotency key. A failed run cannot be resumed once a later step or a compensation
+/// has started.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom workflow resume orders order-7
@@ -74,8 +74,8 @@ pub(super) struct Resume {
 
 /// Cancel runs.
 ///
-/// A running step is interrupted, and its writes are discarded. The run's compensations then undo its steps. A
-/// run that has already finished is not changed. With filters, the command needs a confirmation or `--yes`.
+/// A running step is interrupted, and its writes are discarded. The run's compensations then undo its steps.
+/// A run that has already finished is not changed. With filters, the command needs a confirmation or `--yes`.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom workflow cancel orders order-7
@@ -121,7 +121,11 @@ impl Signal {
         let key = escape_line(&self.run.key);
         ensure!(reply != false, "run {key} has finished, so the signal was not stored");
         global.output().print(&json!({ "key": self.run.key, "signal": self.name }), || {
-            format!("sent signal {} to run {key}", escape_line(&self.name))
+            let name = escape_line(&self.name);
+            match read_run(global, &self.run) {
+                Ok(None) => format!("stored signal {name} for {key}, which has no run yet"),
+                _ => format!("sent signal {name} to run {key}"),
+            }
         })
     }
 }
@@ -156,8 +160,24 @@ impl Cancel {
         let cancelled = call(global, &self.options, &run, "cancel", &arguments)? != false;
         global.output().print(&json!({ "key": run.key, "cancelled": cancelled }), || {
             let outcome = if cancelled { "is cancelled" } else { "had already finished" };
-            format!("run {} {outcome}", escape_line(&run.key))
+            let rest = match read_run(global, &run) {
+                Ok(Some(WorkflowRun { compensating: true, stall: Some(_), .. })) => format!(
+                    "; its compensation has stalled: fix and resume it, or give it up with `shardloom erase {}`",
+                    run.quoted()
+                ),
+                _ => String::new(),
+            };
+            format!("run {} {outcome}{rest}", escape_line(&run.key))
         })
+    }
+}
+
+/// Reads a run, for a more helpful message. This fails unless the caller is an admin.
+fn read_run(global: &Global, run: &RunArgs) -> anyhow::Result<Option<WorkflowRun>> {
+    let query = WorkflowQuery { key: run.key.clone(), values: false };
+    match global.client()?.request(&SHOW, &run.workload, &query, &(), LONG_TIMEOUT) {
+        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound) => Ok(None),
+        details => Ok(Some(details?.value.run)),
     }
 }
 

@@ -1,13 +1,15 @@
 //! The flags that select runs.
 
-use clap::Args;
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::{Arg, ArgAction, Args};
 use shardloom_api::workflows::{LIST, WorkflowListQuery, WorkflowRuns, WorkflowStatus};
 
 use crate::client::{Client, LONG_TIMEOUT};
 
 #[derive(Args)]
 #[group(id = "filter")]
+// `--version` selects runs here, so only `-V` prints the binary's version.
+#[command(disable_version_flag = true, arg = Arg::new("version").short('V').action(ArgAction::Version).hide(true))]
 pub(super) struct RunFilter {
     /// Select only runs with this status.
     #[arg(long, value_parser = status_parser(), ignore_case = true)]

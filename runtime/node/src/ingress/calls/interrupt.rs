@@ -1,11 +1,11 @@
 //! Asks the handler whether a call may interrupt its object. Otherwise a caller that the handler would reject
 //! could still abort the object's calls.
 
-use shardloom_objects::sockets;
 use std::sync::Arc;
 
+use shardloom_objects::sockets;
 use shardloom_protocol::call::Executed;
-use shardloom_protocol::live::{QuerySource, SocketHook};
+use shardloom_protocol::live::{QuerySource, SocketHook, SocketId};
 
 use super::route_call;
 use crate::calls::outcome::CallResponse;
@@ -17,6 +17,14 @@ use crate::view::Workload;
 
 /// The header that marks the query.
 const CHECK_HEADER: &str = "shardloom-interrupt";
+/// The reply that makes a socket's message an interrupt.
+pub(super) const APPROVAL: &str = "true";
+
+/// Returns the headers that turn a call, or a message of `socket`, into its check.
+pub(super) fn check_headers(socket: Option<SocketId>) -> impl Iterator<Item = (String, String)> {
+    let sender = socket.map(|socket| (FROM_HEADER.to_owned(), sockets::sender(socket)));
+    sender.into_iter().chain([(CHECK_HEADER.to_owned(), "check".to_owned())])
+}
 
 /// Runs the call as a query, and marks it as an interrupt if that succeeds. Otherwise returns the query's
 /// result, which is then the call's. A socket's message runs in any case, and interrupts only if the
@@ -40,11 +48,9 @@ pub(super) async fn check(
     let kind = CallKind::Query(Arc::new(QuerySource::Client));
     // The query's reply must not count against the call's reservation.
     let mut query = CallRequest { id: open_query.id(), kind, in_flight: None, ..call.clone() };
-    let headers = &mut Arc::make_mut(&mut query.request).headers;
-    headers.push((CHECK_HEADER.to_owned(), "check".to_owned()));
-    headers.extend(socket.map(|socket| (FROM_HEADER.to_owned(), sockets::sender(socket))));
+    Arc::make_mut(&mut query.request).headers.extend(check_headers(socket));
     match route_call(server, version, None, bearer, query).await {
-        Ok(CallResponse { result: Ok(reply), .. }) if socket.is_none() || reply.body == "true" => {
+        Ok(CallResponse { result: Ok(reply), .. }) if socket.is_none() || reply.body == APPROVAL => {
             let header = (CHECKED_INTERRUPT_HEADER.to_owned(), true.to_string());
             Arc::make_mut(&mut call.request).headers.push(header);
             None

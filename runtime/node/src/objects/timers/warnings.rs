@@ -38,7 +38,9 @@ pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
     alerts_by_workload
         .iter()
         .flat_map(|(workload, (dead_letters, is_stalled))| {
-            format_warnings(workload, *dead_letters, *is_stalled)
+            let is_workflow =
+                view.workloads.get(workload).is_some_and(|found| found.spec.host_only.contains("$turn"));
+            format_warnings(workload, *dead_letters, *is_stalled, is_workflow)
         })
         .collect()
 }
@@ -93,9 +95,14 @@ pub fn count_rows(server: &NodeServer, locations: &LocationSet, kind: u8) -> BTr
     counts
 }
 
-fn format_warnings(workload: &str, dead_letters: u64, is_stalled: bool) -> Vec<String> {
+fn format_warnings(workload: &str, dead_letters: u64, is_stalled: bool, is_workflow: bool) -> Vec<String> {
     let mut warnings = Vec::new();
-    if dead_letters > 0 {
+    if dead_letters > 0 && is_workflow {
+        warnings.push(format!(
+            "{dead_letters} run(s) or timer(s) of {workload} have stalled: see `shardloom workflow list \
+             {workload} --stalled` and `shardloom timers {workload} --dead-letters`"
+        ));
+    } else if dead_letters > 0 {
         warnings.push(format!(
             "{dead_letters} timer(s) of {workload} were dead-lettered after being rejected or failing \
              repeatedly: inspect, retry or delete them with `shardloom timers {workload} --dead-letters`"

@@ -70,7 +70,8 @@ struct JournalRow {
 struct StoredStall {
     code: String,
     message: String,
-    /// The run's `updated_at`. It differs once an older SDK, which keeps unknown fields, has continued the run.
+    /// The run's `updated_at`. It differs once an older SDK, which keeps unknown fields, has continued the
+    /// run.
     at: Option<f64>,
 }
 

@@ -18,6 +18,9 @@ use crate::output;
 use crate::project::Project;
 use crate::shell::quote;
 
+/// Maximum number of edited files in an error. A formatter changes hundreds.
+const CONFLICTS_SHOWN_MAX: usize = 20;
+
 /// Manage a project's copy of the SDK.
 #[derive(Args)]
 #[command(after_help = "Examples:
@@ -34,8 +37,8 @@ enum SdkAction {
 
 /// Update a project's SDK to that of this binary.
 ///
-/// The command changes only the SDK, the client library and the WIT files. It changes nothing if it would have
-/// to replace a file that you have edited. The previous files are saved in `.shardloom/sdk-backup-N`.
+/// The command changes only the SDK, the client library and the WIT files. It changes nothing if it would
+/// have to replace a file that you have edited. The previous files are saved in `.shardloom/sdk-backup-N`.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom sdk update
@@ -76,9 +79,10 @@ fn check_nothing_is_lost(plan: &UpdatePlan) -> anyhow::Result<()> {
     );
     ensure!(
         plan.conflicts.is_empty(),
-        "nothing was changed, because these files of the SDK were edited:\n  {}\n\
+        "nothing was changed, because {} file(s) of the SDK were edited, such as:\n  {}\n\
          Pass --force to replace them. Your versions are then saved in .shardloom",
-        plan.conflicts.join("\n  ")
+        plan.conflicts.len(),
+        plan.conflicts[..plan.conflicts.len().min(CONFLICTS_SHOWN_MAX)].join("\n  ")
     );
     Ok(())
 }

@@ -45,12 +45,17 @@ impl UpdatePlan {
             .filter_map(|file| Some(file.path.strip_prefix(directory).ok()?.to_str()?.to_owned()))
             .filter(|path| part_of(path).is_some())
             .collect();
-        let parts: BTreeSet<_> = existing.iter().map(|path| part_of(path)).collect();
+        let record = SdkRecord::read(directory)?;
+        let is_deleted = |path: &&String| {
+            path.split('/').next().is_some_and(|top| directory.join(top).symlink_metadata().is_err())
+        };
+        let paths = existing.iter().chain(record.paths().filter(is_deleted));
+        let parts: BTreeSet<_> = paths.map(|path| part_of(path)).collect();
         let mut files = files(project, !parts.contains(&Some(SDK)))?;
         files.retain(|path, _| parts.contains(&part_of(path)));
         ensure!(!files.is_empty(), "{} has no copy of the {} SDK", directory.display(), project.language);
 
-        let mut plan = UpdatePlan { record: SdkRecord::read(directory)?, ..UpdatePlan::default() };
+        let mut plan = UpdatePlan { record, ..UpdatePlan::default() };
         for (path, text) in files.iter().filter(|(path, _)| !path.ends_with(PROGRAM_FILE)) {
             let wanted = digest(path, text.as_bytes());
             let list = match read_digest(directory, path)? {
@@ -173,6 +178,11 @@ mod tests {
                 assert_eq!(fs::read_to_string(path).unwrap(), "edit");
             }
             assert!(UpdatePlan::new(directory, &project).unwrap().is_empty());
+
+            let record = fs::read(directory.join(RECORD_FILE)).unwrap();
+            fs::remove_dir_all(directory).unwrap();
+            replace(&directory.join(RECORD_FILE), &record).unwrap();
+            assert!(UpdatePlan::new(directory, &project).unwrap().added.contains(&updated));
         }
     }
 }

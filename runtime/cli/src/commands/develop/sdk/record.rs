@@ -53,6 +53,10 @@ impl SdkRecord {
         numbers(&self.version) > numbers(env!("CARGO_PKG_VERSION"))
     }
 
+    pub(super) fn paths(&self) -> impl Iterator<Item = &String> {
+        self.files.keys()
+    }
+
     pub(super) fn has(&self, path: &str, digest: &str) -> bool {
         self.files.get(path).is_some_and(|recorded| recorded == digest)
     }
