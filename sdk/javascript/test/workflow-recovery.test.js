@@ -188,13 +188,21 @@ describe("compensations", () => {
     assert.deepEqual([refunds, await outline(run)], [1, ["refund completed", "charge cancelled"]]);
   });
 
-  it("that a deploy has removed stall the run", async () => {
-    await deploy((step) => (step.compensate("refund", () => 1), step.waitFor("go")));
-    const run = await deploy((step) => step.waitFor("go"));
-    await run.cancel();
-    await world.advance(0);
-    await assertStalled(run, "diverged", /refund/);
-    assert.equal((await resume(run, { skipUnreached: true })).compensating, undefined);
+  it("survive every deploy that does not register them, even with skipUnreached", async () => {
+    const refunds = [];
+    const saga = (name) => (step) => (step.compensate(name, () => refunds.push(name)), step.waitFor("go"));
+    const versions = [[(step) => step.waitFor("go"), "diverged"], [saga("renamed"), "diverged"], [() => reject(new Error("oops")), "bug"]];
+    for (const [script, code] of versions) {
+      world.reset();
+      await deploy(saga("refund"));
+      const run = await deploy(script);
+      await run.cancel();
+      await world.advance(0);
+      await resume(run, { skipUnreached: true });
+      await assertStalled(run, code, /refund|oops/);
+      await resume(await deploy(saga("refund")));
+      assert.deepEqual(refunds.splice(0), ["refund"]);
+    }
   });
 });
 

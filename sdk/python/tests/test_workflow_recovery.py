@@ -63,6 +63,23 @@ class Base(unittest.TestCase):
 
 
 class Recovery(Base):
+    def test_no_deploy_or_resume_drops_a_compensation(self):
+        def saga(name):
+            async def script(self, step):
+                step.compensate(name or fail(OSError("oops")), lambda: refunds.append(name))
+                await step.wait_for("go")
+
+            return script
+
+        for name, code in [("renamed", "diverged"), (None, "bug")]:
+            world.reset()
+            refunds = []
+            deploy(saga("refund"))
+            run = deploy(saga(name))
+            run.cancel()
+            self.assertEqual([end(run), resume(run, skipUnreached=True)], [code, code])
+            self.assertEqual((resume(deploy(saga("refund"))), refunds), ("cancelled", ["refund"]))
+
     def test_resume_restores_the_retries_and_keeps_the_key(self):
         async def script(self, step):
             await step.do("ship", lambda: keys.append(step.key) or len(keys) == 12 or fail(OSError("down")))

@@ -3,7 +3,7 @@
 import { call, config, query } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout" | "ask" | "count" | "steps" | "overlap";
+type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout" | "ask" | "count" | "steps" | "overlap" | "typo";
 
 console.log("top-level code can log");
 
@@ -31,6 +31,10 @@ export default class Cases extends Workflow {
 
   private overlap(step: Step, url: string) {
     return Promise.all([step.waitFor("go", { timeout: "3s" }), this.count(step, url)]);
+  }
+
+  private typo(step: Step) {
+    return step.waitFor(config("CHANGED") ? "goo" : "go");
   }
 
   private ask(step: Step) {

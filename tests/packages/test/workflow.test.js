@@ -97,6 +97,16 @@ describe("a workflow on a node", { timeout: 600_000 }, () => {
     assert.deepEqual([await signalled, (await reached(run, "completed")).result[0]], [true, "timely"]);
   });
 
+  it("resumes the runs that a bad version has left waiting for the wrong signal", async () => {
+    await node.cluster.command("deploy", component, "--name", "typos", "--config", "CHANGED=true");
+    const run = await start("typo", "typo", "typos");
+    await run.signal("go");
+    await until("the last turn", async () => JSON.parse(await node.cluster.command("timers", "typos", "typo", "--json")).timers.length === 0);
+    await node.cluster.command("deploy", component, "--name", "typos", "--config", "CHANGED=");
+    assert.match(await node.cluster.command("workflow", "resume", "typos", "--version", "1"), /resumed 1 of 1/);
+    await reached(run, "completed");
+  });
+
   it("leaves a dead letter if the callee has no grant for its reply", async () => {
     await node.cluster.command("deploy", component, "--name", "callee");
     await node.cluster.command("deploy", component, "--name", "caller", "--grant", "call:callee");

@@ -1,6 +1,7 @@
 // Makes a stalled or failed run continue.
 
 import { Conflict } from "../failure.js";
+import { place } from "../place.js";
 import { failureOf } from "./errors.js";
 import * as journal from "./journal.js";
 
@@ -41,7 +42,18 @@ function reopen(run, steps) {
 }
 
 /**
- * Returns false if the run has neither stalled nor failed.
+ * Replays a run that another version has left waiting, possibly for the wrong signal. Returns whether it is such a run.
+ *
+ * @param {RunRecord} run
+ */
+function wake(run) {
+  const isOutdated = (run.status === "waiting" || run.status === "sleeping") && run.version !== place().version;
+  if (isOutdated) journal.scheduleTurn(run, Date.now());
+  return isOutdated;
+}
+
+/**
+ * Returns false if the run needs no resume.
  *
  * @param {RunRecord} run
  * @param {boolean} skipUnreached
@@ -50,7 +62,7 @@ export function resume(run, skipUnreached) {
   const [steps, isStalled] = [journal.readSteps(), journal.isStalled(run)];
   const hasCompensated = steps.some((step) => step.kind === "compensation" && journal.hasStarted(step));
   if (run.status === "failed" && !(isStalled && (hasCompensated || skipUnreached))) reopen(run, steps);
-  else if (!isStalled) return false;
+  else if (!isStalled) return wake(run);
   for (const step of steps) {
     if (journal.stallOf(step) !== undefined) reset(step);
     // The message of a call that has timed out may still run, so it is not sent again. The next turn restarts the timeout.

@@ -99,15 +99,24 @@ export class Turn {
   #compensate() {
     const replay = this.#replay;
     const registered = new Set(replay.compensations.map(({ row }) => row));
-    const lost = replay.rows.filter((row) => row.kind === "compensation" && !journal.isFinished(row) && !registered.has(row));
+    const lost = replay.rows.find((row) => row.kind === "compensation" && !journal.isFinished(row) && !registered.has(row));
     // A compensation may read variables that only the whole replay assigns.
-    const [missing] = [...lost, ...replay.unreached];
-    if (missing !== undefined && !this.#skipsUnreached) return replay.stall ? { stall: replay.stall } : this.#divergence(missing);
-    for (const row of lost) this.#finish(Object.assign(row, { skipped: true }), "cancelled");
+    const [unreached] = replay.unreached;
+    const bug = (lost ?? unreached) && this.#findNewError();
+    if (bug) return bug;
+    if (lost) return stall("diverged", `${labelOf(lost)} is due, but this version does not register it. Deploy one that does, if need be with an empty body`);
+    if (unreached && !this.#skipsUnreached) return this.#divergence(unreached);
     this.#skipUnreached();
     const next = replay.compensations.filter(({ row }) => row !== undefined && !journal.isFinished(row)).slice(-1);
     if (next.length === 0) return { isCompensated: true };
     return this.#findStalledStep(next) ?? this.#advanceBodies(/** @type {StartedStep[]} */ (next));
+  }
+
+  /** Returns a stall if the replay of a finished run has hit another problem than the one that ended the run. */
+  #findNewError() {
+    const { end, stall: found } = this.#replay;
+    if (found !== undefined) return { stall: found };
+    return end && "error" in end && errorText(end.error) !== this.#run.error && stall("bug", `run threw ${errorText(end.error)}`);
   }
 
   /**
@@ -255,7 +264,7 @@ export class Turn {
     for (const { row, wakeAt } of pending.filter(({ kind }) => kind === "call")) {
       if (row.wakeAt === undefined && wakeAt !== undefined) this.#write(Object.assign(row, { wakeAt }));
       if ((row.wakeAt ?? Infinity) > Date.now()) continue;
-      return stall("timeout", `${labelOf(row)} has no reply yet: see \`shardloom messages ${row.target?.workload}\`. A late reply continues the run`);
+      return stall("timeout", `${labelOf(row)} has no reply yet: see \`shardloom messages ${row.target?.workload}\`, also with --dead-letters. A late reply continues the run`);
     }
     return undefined;
   }

@@ -5,13 +5,14 @@ from __future__ import annotations
 import math
 
 from ..failure import Conflict
+from ..where import place
 from .errors import failure_of
 from .journal import Journal, now_ms
 from .rows import StepStatus, first_index_after, has_started, remove_fields, stall_of
 
 
 def resume(journal: Journal, skip_unreached: bool) -> bool:
-    """Returns false if the run has neither stalled nor failed."""
+    """Returns false if the run needs no resume."""
     run, is_stalled = journal.run, journal.is_stalled
     compensations = [row for row in journal.steps if row["kind"] == "compensation" and has_started(row)]
     if run["status"] == "failed" and not (is_stalled and (compensations or skip_unreached)):
@@ -19,7 +20,10 @@ def resume(journal: Journal, skip_unreached: bool) -> bool:
             raise _conflict(f'the compensation "{compensations[0]["name"]}" has started')
         _reopen(journal)
     elif not is_stalled:
-        return False
+        # Another version may have left the run waiting for the wrong signal.
+        if is_outdated := run["status"] in ("waiting", "sleeping") and run.get("version") != place().version:
+            journal.schedule(0)
+        return is_outdated
     for row in journal.steps:
         if stall_of(row):
             _reset(journal, row)

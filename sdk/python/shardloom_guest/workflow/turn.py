@@ -138,15 +138,27 @@ class Turn:
         rows = [row for row in self._journal.steps if row["kind"] == "compensation"]
         lost = [row for row in rows if row["status"] not in FINISHED and row["index"] not in registered]
         # A compensation may read variables that only the whole replay assigns.
-        if (missing := [*lost, *replay.unreached.values()]) and not self._skips_unreached:
-            stall = replay.stall
-            raise _Stall(stall["code"], stall["message"]) if stall else _divergence(missing[0])
-        for row in lost:
-            row["skipped"] = True
-            self._journal.finish_step(row, "cancelled")
+        if lost or replay.unreached:
+            self._check_for_new_error()
+        if lost:
+            raise _Stall(
+                "diverged",
+                f'the compensation "{lost[0]["name"]}" is due, but this version does not register it. '
+                "Deploy one that does, if need be with an empty body",
+            )
+        if replay.unreached and not self._skips_unreached:
+            raise _divergence(next(iter(replay.unreached.values())))
         self._skip_unreached()
         _check_steps(due[-1:])
         return self._advance_bodies(due[-1:]) if due else _End()
+
+    def _check_for_new_error(self) -> None:
+        """Stalls if the replay of a finished run has hit another problem than the one that ended the run."""
+        if stall := self._replay.stall:
+            raise _Stall(stall["code"], stall["message"])
+        _, error = self._replay.end or (None, None)
+        if error is not None and describe(error) != self._run.get("error"):
+            raise _Stall("bug", f"run raised {describe(error)}")
 
     def _end_with_error(self, error: BaseException) -> _End:
         # A TaskGroup wraps the error of its step. Python 3.10 has neither class.
@@ -268,8 +280,8 @@ class Turn:
             if step.row["wakeAt"] <= now_ms():
                 raise _Stall(
                     "timeout",
-                    f'the step "{step.name}" has no reply yet: see `shardloom messages {step.call.workload}`. '
-                    "A late reply continues the run",
+                    f'the step "{step.name}" has no reply: see `shardloom messages {step.call.workload}`, '
+                    "also with --dead-letters. A late reply continues the run",
                 )
 
     def _advance_bodies(self, pending: list[StepRequest]) -> _Suspension | None:

@@ -60,7 +60,7 @@ impl RunChange {
 
     fn applies_to(&self, run: &WorkflowRun) -> bool {
         match self {
-            RunChange::Resume { .. } => run.stall.is_some() || run.status == WorkflowStatus::Failed,
+            RunChange::Resume { .. } => { run.stall.is_some() || matches!(run.status, WorkflowStatus::Failed | WorkflowStatus::Waiting | WorkflowStatus::Sleeping) }
             RunChange::Cancel { .. } => !run.status.is_finished(),
         }
     }
@@ -98,7 +98,7 @@ impl RunSelection {
                 let lines: String = keys.iter().map(|key| format!("{}\n", escape_line(key))).collect();
                 let exception = match change {
                     RunChange::Resume { .. } => {
-                        ", except failed runs that have started a later step or a compensation"
+                        ", unless they wait on the deployed version, or have run steps after their failure"
                     }
                     RunChange::Cancel { .. } => "",
                 };
@@ -134,7 +134,7 @@ impl RunSelection {
                 .collect();
             let rest = match keys.len().saturating_sub(total.changed.len() + total.errors.len()) {
                 0 => String::new(),
-                count => format!("; {count} no longer needed it"),
+                count => format!("; {count} needed no change"),
             };
             format!("{lines}{participle} {} of {} run(s){rest}", total.changed.len(), keys.len())
         })?;

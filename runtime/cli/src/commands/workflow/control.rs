@@ -58,7 +58,8 @@ pub(super) struct Signal {
 ///
 /// Fix the cause first. Completed steps do not run again. The step that stopped the run gets its retries
 /// back, and keeps its idempotency key. A failed run cannot be resumed once a later step or a compensation
-/// has started.
+/// has started. A run that another version has left waiting is replayed. A run stalls again if the cause
+/// remains, so check `workflow list --stalled` afterwards.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom workflow resume orders order-7

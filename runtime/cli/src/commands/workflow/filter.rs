@@ -17,7 +17,7 @@ pub(super) struct RunFilter {
     /// Select only stalled runs.
     #[arg(long)]
     stalled: bool,
-    /// Select only runs that last ran on this version of the workload.
+    /// Select only runs that last ran on this version of the workload, not counting compensations.
     #[arg(long = "version", value_name = "VERSION")]
     last_version: Option<u64>,
     /// Select only runs whose keys start with this prefix.

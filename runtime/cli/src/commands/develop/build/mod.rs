@@ -104,7 +104,23 @@ pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathB
         Language::Go => go::build(directory, &out, kind, is_http),
         Language::C => c::build(directory, &out, kind, is_http),
     };
+    if build_result.is_err() {
+ note_line_endings(directory);
+ }
     build_result.with_context(|| format!("building {} ({})", project.name, project.language))?;
     pending.finish(&out)?;
     Ok(out)
+}
+
+/// Go and Rust take a file whose lines end in carriage returns for one line, and report some other error.
+fn note_line_endings(directory: &Path) {
+    for file in crate::source::files(directory) {
+        let extension = file.path.extension().and_then(|extension| extension.to_str());
+        if matches!(extension, Some("go" | "mod" | "rs"))
+            && std::fs::read(&file.path).is_ok_and(|text| text.contains(&b'\r') && !text.contains(&b'\n'))
+        {
+            let path = file.path.display();
+            crate::output::print_stderr(format!("note: {path} has CR line endings; save it with LF or CRLF"));
+        }
+    }
 }
