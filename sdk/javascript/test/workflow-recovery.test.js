@@ -206,6 +206,34 @@ describe("compensations", () => {
   });
 });
 
+it("a renamed compensation stalls a strict run at its next replay, and is not stored", async () => {
+  const saga = (name) => deploy((step) => (step.compensate(name, () => 1), step.waitFor("go")), { strict: true });
+  await saga("refund");
+  const run = await saga("renamed");
+  await signal(run, "unrelated");
+  await assertStalled(run, "diverged", /refund/);
+  assert.deepEqual((await resume(await saga("refund"))).steps.map(({ name }) => name), ["refund", "go"]);
+});
+
+it("a missing step stalls a strict run even if it only continues to wait", async () => {
+  await deploy(async (step) => [await step.do("check", () => 1), await step.waitFor("go")], { strict: true });
+  const run = await deploy((step) => step.waitFor("go"), { strict: true });
+  await signal(run, "unrelated");
+  await assertStalled(run, "diverged", /check/);
+  await resume(run, { skipUnreached: true });
+  await signal(run);
+  assert.equal((await run.status()).result, true);
+});
+
+it("a longer retention applies to runs that have already finished", async () => {
+  await deploy(() => 1, { retention: "30m" });
+  const run = await deploy(() => 1, { retention: "30d" });
+  await world.advance("29d");
+  assert.equal((await run.status()).result, 1);
+  await world.advance("1d");
+  assert.equal(await run.status(), null);
+});
+
 it("signals before the start are kept only for earlySignals", async () => {
   for (const [delay, status] of [["59m", "completed"], ["1h", "waiting"]]) {
     world.reset();

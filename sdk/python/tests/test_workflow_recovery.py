@@ -63,6 +63,16 @@ class Base(unittest.TestCase):
 
 
 class Recovery(Base):
+    def test_longer_retention_applies_to_finished_runs(self):
+        async def script(self, step):
+            return 1
+
+        deploy(script, retention="30m")
+        run = deploy(script, retention="30d")
+        self.assertEqual(end(run), 1)
+        world.advance("30d")
+        self.assertIsNone(run.status())
+
     def test_no_deploy_or_resume_drops_a_compensation(self):
         def saga(name):
             async def script(self, step):

@@ -9,8 +9,10 @@ import { TestNode } from "../node.js";
 
 const WAITING_STEPS = 2000;
 const ROUNDS = 3;
+/** Waiting steps may use half of the budget, which counts their whole linear memory, touched or not. */
+const GUEST_MEMORY_BYTES = 24 * 2 ** 30;
 
-const [node, mock] = [await TestNode.start(), await startMock(() => {})];
+const [node, mock] = [await TestNode.start(1, ["--set", `limits.guests_memory_bytes_max=${GUEST_MEMORY_BYTES}`]), await startMock(() => {})];
 const [client, proc] = [new Client([node.url("")]), `/proc/${node.cluster.pid(0)}`];
 const cpuMs = () => readdirSync(`${proc}/task`).reduce((sum, task) => sum + parseInt(readFileSync(`${proc}/task/${task}/schedstat`, "utf8")) / 1e6, 0);
 const pssKiB = () => Number(/^Pss: +(\d+)/m.exec(readFileSync(`${proc}/smaps_rollup`, "utf8"))?.[1]);

@@ -178,7 +178,8 @@ export class Workflow extends Durable {
     const run = journal.readRun();
     const retention = retentionOf(this.#statics);
     if (run === undefined) return pendingSignals.clear();
-    if (!journal.isActive(run)) return retention === Infinity ? undefined : erase();
+    // A deploy may have extended the retention since the timer was set.
+    if (!journal.isActive(run)) return Date.now() < run.updatedAt + retention ? journal.scheduleTurn(run, run.updatedAt + retention) : erase();
     const isNew = this.#replay === undefined;
     const replay = (this.#replay ??= new Replay());
     const turn = new Turn(session, run, replay);

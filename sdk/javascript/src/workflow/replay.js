@@ -41,6 +41,7 @@ const hasResult = (row) => row?.status === "completed" || row?.status === "faile
 /** @param {StepRecord} row */
 function mustBeReached(row) {
   if (row.skipped || row.status === "cancelled") return false;
+  if (row.kind === "compensation") return !hasResult(row);
   return row.kind === "do" || row.kind === "call" || (row.kind === "wait" && hasResult(row));
 }
 

@@ -41,16 +41,8 @@ function reopen(run, steps) {
   delete run.compensating;
 }
 
-/**
- * Replays a run that another version has left waiting, possibly for the wrong signal. Returns whether it is such a run.
- *
- * @param {RunRecord} run
- */
-function wake(run) {
-  const isOutdated = (run.status === "waiting" || run.status === "sleeping") && run.version !== place().version;
-  if (isOutdated) journal.scheduleTurn(run, Date.now());
-  return isOutdated;
-}
+/** @type {(run: RunRecord) => boolean} Such a run may wait for the wrong signal, or have steps that this version lacks. */
+const waitsOnOtherVersion = (run) => (run.status === "waiting" || run.status === "sleeping") && run.version !== place().version;
 
 /**
  * Returns false if the run needs no resume.
@@ -60,9 +52,10 @@ function wake(run) {
  */
 export function resume(run, skipUnreached) {
   const [steps, isStalled] = [journal.readSteps(), journal.isStalled(run)];
+  const hasStalled = isStalled || run.status === "failed";
   const hasCompensated = steps.some((step) => step.kind === "compensation" && journal.hasStarted(step));
   if (run.status === "failed" && !(isStalled && (hasCompensated || skipUnreached))) reopen(run, steps);
-  else if (!isStalled) return wake(run);
+  else if (!isStalled && !waitsOnOtherVersion(run)) return false;
   for (const step of steps) {
     if (journal.stallOf(step) !== undefined) reset(step);
     // The message of a call that has timed out may still run, so it is not sent again. The next turn restarts the timeout.
@@ -72,7 +65,7 @@ export function resume(run, skipUnreached) {
     }
   }
   delete run.stall;
-  journal.writeRun(Object.assign(run, { hasStalled: true }, skipUnreached && { skipUnreached }));
+  journal.writeRun(Object.assign(run, hasStalled && { hasStalled }, skipUnreached && { skipUnreached }));
   journal.scheduleTurn(run, Date.now());
   return true;
 }

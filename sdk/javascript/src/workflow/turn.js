@@ -77,13 +77,9 @@ export class Turn {
     if (replay.stall !== undefined) return { stall: replay.stall };
     if (replay.end !== undefined) return "error" in replay.end ? this.#endWithError(replay.end.error) : this.#endWithResult(replay.end.result);
     const pending = [...replay.pending.keys()];
-    const problem = this.#findMissingAwait(pending) ?? this.#findStalledStep(pending);
+    const problem = this.#findMissingAwait(pending) ?? this.#findStalledStep(pending) ?? this.#checkJournal();
     if (problem !== undefined) return problem;
 
-    if (replay.markers.length > 0 || pending.some((step) => needsStart(step) || step.body !== undefined)) {
-      const divergence = this.#checkJournal();
-      if (divergence !== undefined) return divergence;
-    }
     this.#storeMarkers();
     const unstarted = pending.filter(needsStart);
     for (const step of unstarted) {

@@ -209,7 +209,11 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
             if journal is None:
                 pending_signals.clear()
             elif self._shardloom_retention_ms is not None:
-                self.erase()
+                # A deploy may have extended the retention since the timer was set.
+                if now_ms() < (due := journal.run["updatedAt"] + self._shardloom_retention_ms):
+                    journal.schedule(due)
+                else:
+                    self.erase()
             return None
         replay, signature = self._shardloom_replay, self._shardloom_run
         if replay is None:

@@ -230,4 +230,6 @@ def _has_result(row: StepStatus) -> bool:
 def _must_be_reached(row: StepStatus) -> bool:
     if "skipped" in row or row["status"] == "cancelled":
         return False
+    if row["kind"] == "compensation":
+        return not _has_result(row)
     return row["kind"] in ("do", "call") or (row["kind"] == "wait" and _has_result(row))

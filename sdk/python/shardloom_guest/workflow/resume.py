@@ -14,16 +14,17 @@ from .rows import StepStatus, first_index_after, has_started, remove_fields, sta
 def resume(journal: Journal, skip_unreached: bool) -> bool:
     """Returns false if the run needs no resume."""
     run, is_stalled = journal.run, journal.is_stalled
+    has_stalled = is_stalled or run["status"] == "failed"
+    # Such a run may wait for the wrong signal, or have steps that this version lacks.
+    is_idle = run["status"] in ("waiting", "sleeping")
+    waits_on_other_version = is_idle and run.get("version") != place().version
     compensations = [row for row in journal.steps if row["kind"] == "compensation" and has_started(row)]
     if run["status"] == "failed" and not (is_stalled and (compensations or skip_unreached)):
         if compensations:
             raise _conflict(f'the compensation "{compensations[0]["name"]}" has started')
         _reopen(journal)
-    elif not is_stalled:
-        # Another version may have left the run waiting for the wrong signal.
-        if is_outdated := run["status"] in ("waiting", "sleeping") and run.get("version") != place().version:
-            journal.schedule(0)
-        return is_outdated
+    elif not is_stalled and not waits_on_other_version:
+        return False
     for row in journal.steps:
         if stall_of(row):
             _reset(journal, row)
@@ -32,7 +33,8 @@ def resume(journal: Journal, skip_unreached: bool) -> bool:
             del row["wakeAt"]
             journal.write_step(row)
     run.pop("stall", None)
-    run["hasStalled"] = True
+    if has_stalled:
+        run["hasStalled"] = True
     if skip_unreached:
         run["skipUnreached"] = True
     journal.write_run()

@@ -115,9 +115,8 @@ class Turn:
         pending = list(replay.pending)
         self._check_awaits(pending)
         _check_steps(pending)
-        if replay.markers or any(step.needs_start or step.body for step in pending):
-            self._check_journal()
-            self._skip_unreached()
+        self._check_journal()
+        self._skip_unreached()
         self._store_markers()
         for step in [step for step in pending if step.needs_start]:
             if self._starts == STARTS_PER_TURN_MAX:

@@ -28,7 +28,7 @@ pub(super) struct RunSelection {
     key: Option<String>,
     #[command(flatten)]
     filter: RunFilter,
-    /// List the selected runs, and change nothing.
+    /// List the runs that the filters select, and change nothing.
     #[arg(long)]
     dry_run: bool,
     /// Do not ask for confirmation.
@@ -60,7 +60,13 @@ impl RunChange {
 
     fn applies_to(&self, run: &WorkflowRun) -> bool {
         match self {
-            RunChange::Resume { .. } => { run.stall.is_some() || matches!(run.status, WorkflowStatus::Failed | WorkflowStatus::Waiting | WorkflowStatus::Sleeping) }
+            RunChange::Resume { .. } => {
+                run.stall.is_some()
+                    || matches!(
+                        run.status,
+                        WorkflowStatus::Failed | WorkflowStatus::Waiting | WorkflowStatus::Sleeping
+                    )
+            }
             RunChange::Cancel { .. } => !run.status.is_finished(),
         }
     }
@@ -70,7 +76,7 @@ impl RunChange {
         match self {
             RunChange::Resume { skip_unreached: false } => None,
             RunChange::Resume { skip_unreached: true } => {
-                Some("They continue although they have run steps of another branch, such as a refund")
+                Some("They may repeat a renamed step, or continue after a refund")
             }
             RunChange::Cancel { .. } => Some("Their compensations run, and they cannot be resumed"),
         }
@@ -96,13 +102,7 @@ impl RunSelection {
         if self.dry_run {
             global.output().print(&json!({ "selected": keys }), || {
                 let lines: String = keys.iter().map(|key| format!("{}\n", escape_line(key))).collect();
-                let exception = match change {
-                    RunChange::Resume { .. } => {
-                        ", unless they wait on the deployed version, or have run steps after their failure"
-                    }
-                    RunChange::Cancel { .. } => "",
-                };
-                format!("{lines}{} run(s) would be {participle}{exception}", keys.len())
+                format!("{lines}up to {} run(s) would be {participle}", keys.len())
             })?;
             return output::ensure_complete(list.unknown_shards);
         }
@@ -136,7 +136,11 @@ impl RunSelection {
                 0 => String::new(),
                 count => format!("; {count} needed no change"),
             };
-            format!("{lines}{participle} {} of {} run(s){rest}", total.changed.len(), keys.len())
+            let advice = match change {
+                RunChange::Resume { .. } if !total.changed.is_empty() => format!("\nif the cause remains, they stall again: see `shardloom workflow list {workload} --stalled`"),
+                _ => String::new(),
+            };
+            format!("{lines}{participle} {} of {} run(s){rest}{advice}", total.changed.len(), keys.len())
         })?;
         ensure!(total.errors.is_empty(), "{} run(s) could not be {participle}", total.errors.len());
         output::ensure_complete(list.unknown_shards)

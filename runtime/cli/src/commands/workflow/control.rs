@@ -68,7 +68,8 @@ pub(super) struct Signal {
 pub(super) struct Resume {
     #[command(flatten)]
     runs: RunSelection,
-    /// Continue although the code no longer reaches some stored steps. Check first that they undo nothing.
+    /// Continue although the code no longer reaches some stored steps. Check first that they undo nothing. A
+    /// renamed step runs again.
     #[arg(long)]
     skip_unreached: bool,
 }

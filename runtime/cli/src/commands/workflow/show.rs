@@ -150,7 +150,10 @@ fn step_table(steps: &[WorkflowStep]) -> Table {
             format_step_status(step),
             if step.attempts == 0 { String::new() } else { step.attempts.to_string() },
             format_time(step.started_unix_ms),
-            duration.filter(|_| step.kind != "compensation" || step.attempts > 0).map(|(end, start)| format_duration(end.saturating_sub(start))).unwrap_or_default(),
+            duration
+                .filter(|_| step.kind != "compensation" || step.attempts > 0)
+                .map(|(end, start)| format_duration(end.saturating_sub(start)))
+                .unwrap_or_default(),
             format_time(step.wake_unix_ms),
             truncate(step.error.as_deref().unwrap_or_default(), ERROR_CHARS_MAX),
         ]);

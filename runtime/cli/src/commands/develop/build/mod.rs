@@ -105,8 +105,8 @@ pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathB
         Language::C => c::build(directory, &out, kind, is_http),
     };
     if build_result.is_err() {
- note_line_endings(directory);
- }
+        note_line_endings(directory);
+    }
     build_result.with_context(|| format!("building {} ({})", project.name, project.language))?;
     pending.finish(&out)?;
     Ok(out)
