@@ -98,6 +98,7 @@ pub struct WorkflowChanged {
 /// Filters and pagination for listing runs.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
+#[schemars(inline)]
 pub struct WorkflowListQuery {
     /// Return only runs whose keys have this prefix.
     #[serde(skip_serializing_if = "String::is_empty")]

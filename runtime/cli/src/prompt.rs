@@ -36,7 +36,7 @@ impl PromptMode {
 /// Describes the consequences and asks for confirmation. Fails if the user declines.
 fn confirm(consequences: &str) -> anyhow::Result<()> {
     output::print_stderr(format!(
-        "{consequences}\nContinue? Type y or yes to confirm, or anything else to cancel:"
+        "{consequences}\nContinue? Type y or yes to confirm, or anything else to abort:"
     ));
     let mut answer = String::new();
     io::stdin().read_line(&mut answer)?;

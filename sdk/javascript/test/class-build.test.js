@@ -27,13 +27,14 @@ test("a class gets only the export and the interfaces that it needs", async () =
     ['@query a() { return this.state.get("a"); }', "handler", []],
     ["@call async a() {}", "async-handler", []],
     ['@call a() { this.timer("a", 1).a(); this.erase(); }', "handler", ["calendar", "erasure", "timers"]],
-    ['@call a() { this.send("b").a(); this.query("b").a(); }', "handler", ["messages", "questions"]],
+    ['@call a() { this.send("b").a(); this.query("b").a(); }', "handler", ["questions"]],
     ['onConnect() { this.publish("a"); }', "handler", ["binary-feed", "feed", "sockets"]],
   ];
   for (const [members, exported, optional] of cases) {
     const bundled = await (await survey(sourceWith(members), false)).bundle("built");
     const own = bundled.imports.flatMap((name) => /^shardloom:shard\/(.*)@/.exec(name)?.[1] ?? []);
-    assert.deepEqual([bundled.exported, own.sort()], [`shardloom:shard/${exported}@0.1.0`, ["expiry", "store", ...optional].sort()], members);
+    // Every class can answer `step.call`, which needs `messages` and `transaction`.
+    assert.deepEqual([bundled.exported, own.sort()], [`shardloom:shard/${exported}@0.1.0`, ["expiry", "messages", "store", "transaction", ...optional].sort()], members);
   }
 });
 

@@ -225,6 +225,16 @@ it("a missing step stalls a strict run even if it only continues to wait", async
   assert.equal((await run.status()).result, true);
 });
 
+it("a new failure before a stored step is named, and compensates after one override", async () => {
+  const saga = (validate) => async (step) => [step.compensate("refund", () => 1), await validate(), await step.do("charge", () => 1), await step.waitFor("go")];
+  await deploy(saga(() => {}), { strict: true });
+  const run = await deploy(saga(() => reject(new Conflict("new rule"))), { strict: true });
+  await signal(run);
+  await assertStalled(run, "diverged", /new rule/);
+  const { status, steps } = await resume(run, { skipUnreached: true });
+  assert.deepEqual([status, steps[0].status], ["failed", "completed"]);
+});
+
 it("a longer retention applies to runs that have already finished", async () => {
   await deploy(() => 1, { retention: "30m" });
   const run = await deploy(() => 1, { retention: "30d" });

@@ -119,7 +119,7 @@ mod tests {
     use crate::Command;
 
     #[derive(Parser)]
-    #[command(name = "shardloom", version)]
+    #[command(name = "shardloom", version, propagate_version = true)]
     struct Program {
         #[command(flatten)]
         global: Global,

@@ -125,7 +125,8 @@ export class Turn {
       if (this.#run.stall === undefined) logFailure(`a turn of ${JSON.stringify(this.#session.key)}`, error);
       return stall("bug", `run threw ${errorText(error)}`);
     }
-    // The rows are not marked as skipped, because a resume must reach them.
+    // Only an operator's override marks rows here, because a resume must reach them.
+    if (this.#skipsUnreached) this.#skipUnreached();
     return this.#findDivergence() ?? { error };
   }
 
@@ -185,7 +186,9 @@ export class Turn {
   /** @param {StepRecord} missing */
   #divergence(missing) {
     const advice = "Deploy the version that ran it, guard the change with step.patched, or resume the run with --skip-unreached";
-    return stall("diverged", `the journal has ${labelOf(missing)}, but this version does not reach it. ${advice}`);
+    const { end } = this.#replay;
+    const cause = end && "error" in end ? `, because run threw ${errorText(end.error)}` : "";
+    return stall("diverged", `the journal has ${labelOf(missing)}, but this version does not reach it${cause}. ${advice}`);
   }
 
   #skipUnreached() {

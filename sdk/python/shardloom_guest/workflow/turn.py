@@ -168,8 +168,13 @@ class Turn:
             if "stall" not in self._run:
                 log.warn(f"a turn failed: {trace(error)}")
             raise _Stall("bug", f"run raised {describe(error)}")
-        # The rows are not marked as skipped, because a resume must reach them.
-        self._check_journal()
+        # Only an operator's override marks rows here, because a resume must reach them.
+        if self._skips_unreached:
+            self._skip_unreached()
+        try:
+            self._check_journal()
+        except _Stall as stall:
+            raise _Stall(stall.code, f"run raised {describe(error)}: {stall.message}") from None
         return _End(error=error)
 
     def _end_with_result(self, result: Any) -> _End:

@@ -163,10 +163,9 @@ impl Cancel {
         global.output().print(&json!({ "key": run.key, "cancelled": cancelled }), || {
             let outcome = if cancelled { "is cancelled" } else { "had already finished" };
             let rest = match read_run(global, &run) {
-                Ok(Some(WorkflowRun { compensating: true, stall: Some(_), .. })) => format!(
-                    "; its compensation has stalled: fix and resume it, or give it up with `shardloom erase {}`",
-                    run.quoted()
-                ),
+                Ok(Some(WorkflowRun { compensating: true, stall: Some(_), .. })) => {
+                    format!("; its compensation has stalled: see `shardloom workflow show {}`", run.quoted())
+                }
                 _ => String::new(),
             };
             format!("run {} {outcome}{rest}", escape_line(&run.key))
