@@ -134,7 +134,7 @@ for (const [kind, open] of [["its own", (object) => database(object, [CREATE])],
       });
       insert(sql, "outside");
     });
-    assert.match((await run.status()).error, /SQL can be used only inside the body of step.do/);
+    assert.match((await run.status()).stall.message, /SQL can be used only inside the body of step.do/);
     assert.deepEqual(names("k"), ["attempt 2"]);
   });
 }

@@ -405,11 +405,11 @@ class Workflows(SqlTest):
 
         self.assertEqual(self.finish(script)["result"], [])
 
-    def test_sql_outside_a_step_fails_the_run(self):
+    def test_sql_outside_a_step_stalls_the_run(self):
         async def script(step):
             notes()
 
-        self.assertRegex(self.finish(script)["error"], "SQL is not allowed in `run` outside a step")
+        self.assertRegex(self.finish(script)["stall"]["message"], "SQL is not allowed in `run` outside a step")
 
     def test_cursor_does_not_leave_its_step(self):
         async def script(step):
@@ -417,7 +417,7 @@ class Workflows(SqlTest):
             await step.do("read", lambda: cursor.execute("SELECT 1").rowcount)
             cursor.fetchall()
 
-        self.assertRegex(self.finish(script)["error"], "outside a step")
+        self.assertRegex(self.finish(script)["stall"]["message"], "outside a step")
 
 
 class Migrations(SqlTest):
