@@ -75,6 +75,8 @@ export class Turn {
   #advance() {
     const replay = this.#replay;
     if (replay.stall !== undefined) return { stall: replay.stall };
+    // A mistake with a value that escaped from a body does not recur in a replay.
+    if (this.#run.stall?.code === "mistake" && this.#run.version === place().version) return { stall: this.#run.stall };
     if (replay.end !== undefined) return "error" in replay.end ? this.#endWithError(replay.end.error) : this.#endWithResult(replay.end.result);
     const pending = [...replay.pending.keys()];
     const problem = this.#findMissingAwait(pending) ?? this.#findStalledStep(pending) ?? this.#checkJournal();

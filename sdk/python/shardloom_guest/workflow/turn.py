@@ -109,6 +109,10 @@ class Turn:
         replay = self._replay
         if replay.stall:
             raise _Stall(replay.stall["code"], replay.stall["message"])
+        # A mistake with a value that escaped from a body does not recur in a replay.
+        stored = self._run.get("stall")
+        if stored and stored["code"] == "mistake" and self._run.get("version") == place().version:
+            raise _Stall(stored["code"], stored["message"])
         if replay.end:
             result, error = replay.end
             return self._end_with_result(result) if error is None else self._end_with_error(error)
