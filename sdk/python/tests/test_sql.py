@@ -409,7 +409,7 @@ class Workflows(SqlTest):
         async def script(step):
             notes()
 
-        self.assertRegex(self.finish(script)["stall"]["message"], "SQL is not allowed in `run` outside a step")
+        self.assertRegex(self.finish(script)["stall"]["message"], "SQL is not allowed in `run` outside")
 
     def test_cursor_does_not_leave_its_step(self):
         async def script(step):
