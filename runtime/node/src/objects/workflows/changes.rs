@@ -62,7 +62,8 @@ pub async fn change_many(
     keys.dedup();
     let (stalls, _) = &dead_letters(server, workload, &keys).await?;
     // Recorded first, so that an interrupted batch is in the log too.
-    let (count, first, last) = (keys.len(), &keys[0], &keys[keys.len() - 1]);
+    let count = keys.len();
+    let (first, last) = (&keys[0], &keys[count - 1]);
     let suffix = audit_suffix(method, arguments);
     let action = format!("{method} {count} workflow run(s) from {first:?} to {last:?} in {workload}{suffix}");
     server.cluster.record_audit(authorization, action, None, None).await;
