@@ -16,7 +16,7 @@ const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, mil
 class Editor extends Durable {
   static settings = { resident: true, background: true };
   authorize() {
-    return this.caller !== "token:stranger";
+    return this.caller !== "token:denied";
   }
   onReset() {
     this.note("reset");
@@ -82,7 +82,7 @@ describe("a background class (F12)", () => {
     ["a move", () => editor.$evict(), ["reset"]],
     ["a deploy", () => world.object(class extends Editor {}, "k").join(), ["reset"]],
     ["a rejected call", () => assert.rejects(editor.reject(), Invalid), ["reset"]],
-    ["an unauthorized call", () => assert.rejects(world.object(Editor, "k", { caller: "token:stranger" }).join()), ["a"]],
+    ["an unauthorized call", () => assert.rejects(world.object(Editor, "k", { caller: "token:denied" }).join()), ["a"]],
   ]) {
     it(`has ${expected} after ${cause}`, async () => {
       await editor.edit("a");

@@ -48,7 +48,7 @@ pub struct StatusCell {
 
 /// How long a node counts as compiling after its last report. It reports every second.
 const COMPILING_TTL: Duration = Duration::from_secs(3);
-/// How long a returning node gets no shards. Its first report can arrive after its first lease renewal, and
+/// Delay before a returning node gets shards. Its first report can arrive after its first lease renewal, and
 /// would send the shards back.
 const RETURN_DELAY: Duration = Duration::from_secs(1);
 

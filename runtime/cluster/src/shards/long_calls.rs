@@ -15,7 +15,7 @@ use crate::clock;
 const LONG_CALL_MIN: Duration = Duration::from_secs(1);
 /// A workload is slow if a timer or message runs for longer than this, which is the default hold.
 const SLOW_STORED_CALL_MIN: Duration = Duration::from_millis(100);
-/// How long a workload stays slow after such a call or a long one, to cover the gaps between them.
+/// Time that a workload stays slow after such a call or a long one, to cover the gaps between them.
 const SLOW_PERIOD: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]

@@ -89,7 +89,7 @@ pub struct Timing {
     pub hold: Duration,
     /// How long an owner holds calls if no proposal follows.
     pub hold_max: Duration,
-    /// How long an owner delays a planned change for long calls.
+    /// Maximum delay of a planned change for long calls.
     pub move_wait: Duration,
     /// The same, for an owner that is shutting down.
     pub leave_wait: Duration,
