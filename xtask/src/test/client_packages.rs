@@ -1,4 +1,4 @@
-//! Installs the WebSocket packages that the tests of the JavaScript and Python clients need.
+//! Installs the packages with which Rust tests run the clients and build JavaScript handlers.
 
 use std::fs;
 use std::path::PathBuf;
@@ -13,7 +13,10 @@ use crate::{javascript_guest, python_guest};
 /// Installs the packages for each language that is installed.
 pub(crate) fn install() -> Result<()> {
     if succeeds(Command::new("npm").arg("--version")) {
-        javascript_guest::install_packages(&repository().join("sdk/client-javascript"))?;
+        // A clone that restores its guests from a cache has not installed the SDK's packages.
+        for package in ["sdk/client-javascript", "sdk/javascript"] {
+            javascript_guest::install_packages(&repository().join(package))?;
+        }
     }
     let directory = python_directory()?;
     let metadata = directory.join(format!("{}.dist-info", WEBSOCKETS.replace("==", "-")));
