@@ -7,6 +7,7 @@ import gc
 import json
 import os
 import sys
+from collections.abc import Callable
 from importlib import import_module
 from types import ModuleType
 
@@ -21,7 +22,7 @@ from shardloom_preload import preload
 PROJECT = "/0"
 
 
-def load(name: str, warnings: str, settings: str | None = None) -> ModuleType:
+def load(name: str, warnings: str, settings: str | None, migrations_file: str) -> ModuleType:
     """Gives the handler's module. Warnings go to a file, since the compiler shows what is printed only where it fails."""
 
     def tell(warning: str) -> None:
@@ -46,6 +47,7 @@ def load(name: str, warnings: str, settings: str | None = None) -> ModuleType:
         _compile_templates(application)
     if migrations := sys.modules.get("shardloom_sql.migrations"):
         migrations.embed(PROJECT)
+        _declare_migrations(name, migrations_file, tell)
     files.install(PROJECT)
     if tempfile := sys.modules.get("tempfile"):
         # Frameworks keep uploads in these, and there is no disk for large ones to move to.
@@ -71,6 +73,23 @@ def _export_class(module: ModuleType, settings: str) -> ModuleType:
     exports = ModuleType(module.__name__)
     vars(exports)["Handler"] = serve(dispatcher)
     return exports
+
+
+def _declare_migrations(handler: str, path: str, tell: Callable[[str], None]) -> None:
+    """Writes the handler's SQL migrations to a file, if they are known."""
+    # A handler may have caught a failed import of the package.
+    if "shardloom_sql" not in sys.modules:
+        return
+    from shardloom_sql.discovery import UnknownMigrations, find_migrations, handler_modules, opened_lists
+
+    try:
+        migrations = find_migrations(handler_modules({handler, *top.own}, top.packaged), opened_lists())
+    except UnknownMigrations as advice:
+        tell(f"note: the SQL migrations cannot be checked before a deploy: {advice}")
+        return
+    if migrations:
+        with open(path, "w", encoding="utf-8") as file:
+            json.dump([{"name": name, "script": script} for name, script in migrations], file)
 
 
 def _keep_for_frameworks() -> None:

@@ -53,7 +53,9 @@ LOG = {"shardloom_log", "shardloom_http", "shardloom_http.log", "shardloom_http.
 ENTRY = "shardloom_entry"
 ENTRY_SOURCE = """import sys
 from shardloom_building import load
-sys.modules[__name__] = load({!r}, __file__ + ".warnings", __file__ + ".settings" if {} else None)
+sys.modules[__name__] = load(
+    {!r}, __file__ + ".warnings", __file__ + ".settings" if {} else None, __file__ + ".migrations"
+)
 """
 
 
@@ -138,7 +140,7 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
     """Builds one handler, and tells what the build warns of."""
     # Placement projects have this file without the rest of the SDK.
     from shardloom_leak_fix import LEAKING_VERSION, fix_leak
-    from shardloom_wasm import append_settings
+    from shardloom_wasm import append_custom_section
 
     places = [handler.parent, HERE, *paths]
     with tempfile.TemporaryDirectory() as work:
@@ -153,8 +155,9 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
                 print(located(warnings.read_text("utf-8"), places), end="", file=sys.stderr)
         if subprocess.check_output([tool(), "--version"], text=True).strip() == LEAKING_VERSION:
             fix_leak(out)
-        for settings in Path(work).glob(f"{ENTRY}.py.settings"):
-            append_settings(out, settings.read_bytes())
+        for section in ["migrations", "settings"]:
+            for content in Path(work).glob(f"{ENTRY}.py.{section}"):
+                append_custom_section(out, f"shardloom-{section}", content.read_bytes())
     print(f"{out}: {out.stat().st_size} bytes")
 
 

@@ -7,7 +7,6 @@ from pathlib import Path
 #: The magic number and the version, which precede the sections.
 HEADER_BYTES = 8
 CUSTOM_SECTION = 0
-SETTINGS_SECTION_NAME = b"shardloom-settings"
 
 #: A section's ID and content.
 Section = tuple[int, bytes]
@@ -56,7 +55,6 @@ def with_sections(binary: bytes, sections: list[Section]) -> bytes:
     return b"".join([binary[:HEADER_BYTES], *(bytes([kind]) + sized(content) for kind, content in sections)])
 
 
-def append_settings(component: Path, settings: bytes) -> None:
-    """Writes a class's declared settings into its component."""
+def append_custom_section(component: Path, name: str, content: bytes) -> None:
     with component.open("ab") as file:
-        file.write(bytes([CUSTOM_SECTION]) + sized(sized(SETTINGS_SECTION_NAME) + settings))
+        file.write(bytes([CUSTOM_SECTION]) + sized(sized(name.encode()) + content))

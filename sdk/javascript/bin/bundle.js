@@ -9,6 +9,7 @@ import { build } from "esbuild";
 
 import { BACKGROUND, featuresFor } from "./class-features.js";
 import { tolerant } from "./class-settings.js";
+import { declaredMigrations } from "./declared-migrations.js";
 import { MARKS, globalsUsedBy, modulesFor } from "./globals.js";
 import { instrument } from "./instrument.js";
 import { interfaces } from "./interfaces.js";
@@ -41,6 +42,7 @@ const COMMON = [
 const ASYNCHRONOUS = /\b(async|fromAsync|Promise|queueMicrotask)\b/;
 /** What of `Intl` a guest has not. It is undefined there, which is how packages find out. */
 const INTL_ABSENT = /\bIntl\.(DisplayNames|DurationFormat|ListFormat|Locale|PluralRules|RelativeTimeFormat|Segmenter|getCanonicalLocales|supportedValuesOf)\b/g;
+const SQL_MODULE = "src/sql/index.js";
 const DRIZZLE_MIGRATOR = /[\\/]drizzle-orm[\\/]durable-sqlite[\\/]migrator\./;
 const MIGRATOR_NOTE =
   "Drizzle's migrate() fails in queries, and deletes dependent rows when it rebuilds a table: pass the migrations to database() from @shardloom/guest/sql instead";
@@ -93,6 +95,9 @@ export async function survey(handler, minify) {
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
   }
   if (plain.used.some((path) => DRIZZLE_MIGRATOR.test(path))) notes.add(MIGRATOR_NOTE);
+  const sqlModule = uses(SQL_MODULE) && plain.inputs.find((input) => resolve(input) === join(SDK, SQL_MODULE));
+  const { migrations, note } = sqlModule ? declaredMigrations(plain.script, sqlModule) : {};
+  if (note !== undefined) notes.add(note);
   const hasClass = uses("src/class/durable.js");
   const ranges = needsRanges(code, { hasBucket: uses("src/bucket.js"), hasClass }) ? {} : WITHOUT_RANGES;
   async function bundle(entry) {
@@ -104,7 +109,7 @@ export async function survey(handler, minify) {
     const { script, columnOf } = isAsync ? instrument(built.script) : built;
     return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(built.map), project, SDK, columnOf), imports: built.imports, exported, isAsync };
   }
-  return { notes: [...notes], bundle, code, hasClass };
+  return { notes: [...notes], bundle, code, hasClass, migrations };
 }
 
 /** Bundles a handler with the globals that it uses, and with those that their modules use in turn. */

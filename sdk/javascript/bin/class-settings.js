@@ -37,7 +37,7 @@ const leb128 = (value) => (value < 0x80 ? [value] : [(value & 0x7f) | 0x80, ...l
  * @param {string} name
  * @param {object} value
  */
-function customSection(name, value) {
+export function customSection(name, value) {
   const content = Buffer.concat([Buffer.from([name.length]), Buffer.from(name + JSON.stringify(value))]);
   return Buffer.concat([Buffer.from([0, ...leb128(content.length)]), content]);
 }

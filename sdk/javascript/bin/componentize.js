@@ -18,7 +18,7 @@ import { componentize } from "componentize-qjs";
 import { WIDTH } from "../src/stack.js";
 import { FOUND } from "../src/starting.js";
 import { SDK, survey } from "./bundle.js";
-import { descriptionIn, unusedMethods, withDeclarations } from "./class-settings.js";
+import { customSection, descriptionIn, unusedMethods, withDeclarations } from "./class-settings.js";
 
 const USAGE = "usage: shardloom-componentize HANDLER --out FILE [--wit DIR] [--minify]";
 const DEFERRED = "in top-level code, so all top-level code will run each time an instance starts instead of once at build time";
@@ -67,11 +67,12 @@ async function componentOf(bundled, wit) {
 
 const note = (words) => console.error(`note: ${words}`);
 
-/** Builds a handler. If it is a class, adds the settings that it declares. */
+/** Builds a handler, and adds its SQL migrations. If it is a class, also adds the settings that it declares. */
 async function built(source, { wit, minify }) {
-  const { notes, bundle, code, hasClass } = await survey(source, minify);
+  const { notes, bundle, code, hasClass, migrations } = await survey(source, minify);
   notes.forEach(note);
-  const { component, isDeferred } = await evaluated(bundle, wit);
+  const { component: snapshot, isDeferred } = await evaluated(bundle, wit);
+  const component = migrations === undefined ? snapshot : Buffer.concat([snapshot, customSection("shardloom-migrations", migrations)]);
   if (!hasClass) return component;
   const description = descriptionIn(isDeferred ? await componentOf(await bundle("described"), resolve(wit)) : component);
   // A module can import a class and still export another handler.

@@ -1,5 +1,6 @@
 """A class and a workflow on a real node, through the Python client."""
 
+import json
 import os
 import queue
 import socket
@@ -19,6 +20,7 @@ from pathlib import Path
 # isort: off
 import shardloom_testing  # noqa: F401 - other tests in this process need it before the SDK
 from shardloom_componentize import HERE, componentize, tool, world_of
+from shardloom_wasm import CUSTOM_SECTION, Reader, read_sections
 
 CLASSES = Path(__file__).with_name("classes")
 sys.path += [str(CLASSES), str(HERE.parent / "client-python")]
@@ -64,6 +66,7 @@ def deploy(name, *flags):
         componentize(source, component, HERE.parent.parent / "wit", [], world_of(source))
         command = [PROGRAM, "deploy", str(component), "--server", server_url, *flags]
         subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
+        return component.read_bytes()
 
 
 @contextmanager
@@ -291,10 +294,16 @@ class Workflow(unittest.TestCase):
 class Sql(unittest.TestCase):
     @classmethod
     def setUpClass(cls):
-        deploy("ledger")
+        cls.component = deploy("ledger")
 
     def setUp(self):
         self.ledger = client.object("ledger", self.id(), timeout=DEADLINE_S)
+
+    def test_component_declares_its_migrations(self):
+        sections = [Reader(data) for kind, data in read_sections(self.component) if kind == CUSTOM_SECTION]
+        declared = [json.loads(each.rest()) for each in sections if each.sized() == b"shardloom-migrations"]
+        script = (CLASSES / "migrations/1_entries.sql").read_text()
+        self.assertEqual(declared, [[{"name": "1_entries.sql", "script": script}]])
 
     def test_rows_commit_with_the_call(self):
         self.assertEqual(self.ledger.entries(), [])

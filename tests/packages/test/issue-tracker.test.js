@@ -1,10 +1,12 @@
 // `examples/issue-tracker` on three nodes, with the real Drizzle and the migrations of drizzle-kit.
 
 import assert from "node:assert/strict";
+import { readFileSync } from "node:fs";
 import { after, before, describe, it } from "node:test";
 
 import { Client } from "../../../sdk/client-javascript/client.js";
 import { until } from "../../page/nodes.js";
+import { migrationsIn } from "../sections.js";
 import { TestNode } from "../node.js";
 
 const EXAMPLE = "../../examples/issue-tracker";
@@ -31,6 +33,12 @@ describe("the issue tracker example", { timeout: 900_000 }, () => {
     await cluster.command("deploy", first.path, "--name", "tracker");
   });
   after(() => node?.stop());
+
+  it("declares the migrations of drizzle-kit", () => {
+    const read = (path) => readFileSync(new URL(`../${EXAMPLE}/drizzle/${path}`, import.meta.url), "utf8");
+    const { entries } = JSON.parse(read("meta/_journal.json"));
+    assert.deepEqual(migrationsIn(component.path), entries.map(({ tag }) => ({ name: tag, script: read(`${tag}.sql`) })));
+  });
 
   it("keeps all rows through a canary that rebuilds a table, and through its rollback", async () => {
     const issues = [];
