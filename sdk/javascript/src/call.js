@@ -132,6 +132,18 @@ export class Call {
   #onStall;
   /** @type {(() => void) | undefined} */
   #onIdle;
+  /** @type {string | undefined} The error message, if the call must not wait. */
+  #waitError;
+
+  /**
+   * Fails the call unless microtasks alone finish it.
+   *
+   * @param {string} message
+   */
+  forbidWaiting(message) {
+    this.#waitError = message;
+    this.check();
+  }
 
   /**
    * Awaits the handler's result. Fails as soon as nothing is left that could produce it.
@@ -181,6 +193,10 @@ export class Call {
   /** Returns whether the operation's result should be delivered. */
   #complete() {
     this.#pending--;
+    if (this.#waitError !== undefined && !this.hasEnded) {
+      this.#fail(this.#waitError);
+      return false;
+    }
     if (!this.hasEnded) this.check();
     else if (this.#pending === 0) this.#onIdle?.();
     return !this.hasEnded;
@@ -225,7 +241,7 @@ export class Call {
   }
 
   #needsCheck() {
-    return unhandled.size > 0 || (this.#pending === 0 && !this.hasEnded);
+    return unhandled.size > 0 || ((this.#pending === 0 || this.#waitError !== undefined) && !this.hasEnded);
   }
 
   #probe() {
@@ -241,7 +257,12 @@ export class Call {
     this.#isChecking = false;
     reportUnhandled();
     if (this.hasEnded || this.#pending > 0) return;
-    const error = new Error(STALLED);
+    this.#fail(STALLED);
+  }
+
+  /** @param {string} message */
+  #fail(message) {
+    const error = new Error(message);
     endBy(error);
     this.#onStall?.(error);
   }

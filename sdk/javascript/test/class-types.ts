@@ -108,16 +108,30 @@ export class Room extends Durable<{ said: Line; cleared: undefined }> {
   // @ts-expect-error An unknown event.
   @query({ events: ["sad"] }) wrongEvent() {}
 
-  // @ts-expect-error A query must be synchronous.
-  @query async waits() {}
+  // @ts-expect-error Only a method can be decorated.
+  @call field = () => {};
+}
 
-  // @ts-expect-error A query must be synchronous.
-  @query(text) async waitsToo(words: string) {
+export class AsyncQueries extends Durable {
+  @query async count() {
+    return 1;
+  }
+
+  @query(text) async echo(words: string) {
     return words;
   }
 
-  // @ts-expect-error Only a method can be decorated.
-  @call field = () => {};
+  @query plain() {
+    return true;
+  }
+
+  @call stubsReturnResults() {
+    const own: [number, string, boolean] = [this.query("a").count(), this.query("a").echo("b"), this.query("a").plain()];
+    const other: number = this.query<AsyncQueries>("other", "a").count();
+    // @ts-expect-error A wrong argument.
+    this.query("a").echo(1);
+    return [own, other];
+  }
 }
 
 export async function inTests() {

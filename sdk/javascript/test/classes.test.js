@@ -147,12 +147,12 @@ test("schemas may be asynchronous, and accept an omitted argument before another
   const user = schema((value) => (value.name ? { value } : { issues: [{ message: "is required", path: [{ key: "name" }, 0] }] }));
   class Form extends Durable {
     @call(optional, user) submit(...values) { return values; }
-    @query(optional) view() {}
+    @query(optional) view(value) { return value; }
   }
   const form = world.object(Form, "a");
   assert.deepEqual(await form.submit(undefined, { name: "Ada" }), ["default", { name: "Ada" }]);
   await assert.rejects(form.submit(1, {}), { tag: "invalid", message: "argument 2 of submit is not valid: name.0: is required" });
-  await assert.rejects(form.view(), /a schema of view is asynchronous/);
+  assert.equal(await form.view(), "default");
 });
 
 test("a subclass inherits methods and settings without changing its base", async () => {
@@ -174,7 +174,6 @@ test("a subclass inherits methods and settings without changing its base", async
 test("a mistake in a class is reported when it is defined, with its fix", () => {
   const cases = [
     [() => class A extends Durable { add() {} }, /has no method that can be called: put @call or @query/],
-    [() => class A extends Durable { @query async view() {} }, /view is async, but a query must be synchronous/],
     [() => class A extends Durable { @call a() {} async authorize() {} }, /authorize is async/],
     [() => class A extends Durable { @call send() {} }, /send hides this.send of the base class: rename it/],
     [() => class A extends Durable { @call then() {} }, /JavaScript reserves/],

@@ -88,7 +88,6 @@ function methodOf(name, { kind, schemas, events = [], interrupts = false, author
   if (HOOKS.includes(name)) throw new TypeError(`${label} is a hook, which the SDK calls: remove @${kind}`);
   if (IMPLICIT.includes(name)) throw new TypeError(`${label} has a name that JavaScript reserves: rename the method`);
   if (typeOf(body).includes("Generator")) throw new TypeError(`${label} is a generator, but a method has one result: stream with this.hint() or this.publish()`);
-  if (kind === "query" && typeOf(body) === "AsyncFunction") throw new TypeError(`${label} is async, but a query must be synchronous: remove async, or use @call`);
   /** @type {[string, string][]} */
   const emptyHeaders = events.length > 0 ? [["shardloom-feed", String(events)]] : [];
   return { name, kind, body, schemas, interrupts, authorizedAs, resultName: `the result of ${name}`, headers: [["content-type", "application/json"], ...emptyHeaders], emptyHeaders };
@@ -105,7 +104,7 @@ export function define(Class) {
     const isOverridden = declarations.get(member)?.isOfSdk && members.indexOf(member) < index;
     if (MEMBERS.includes(member) || isOverridden) throw new TypeError(`${name}.${member} hides this.${member} of the base class: rename it`);
   }
-  if (typeOf(prototype.authorize) === "AsyncFunction") throw new TypeError(`${name}.authorize is async, but it also runs in queries, which are synchronous: remove async`);
+  if (typeOf(prototype.authorize) === "AsyncFunction") throw new TypeError(`${name}.authorize is async, but it must be synchronous: remove async`);
   Object(Class)[CHECK]?.();
 
   const methods = new Map([...declarations].map(([member, declaration]) => [member, methodOf(member, declaration, prototype[member], `${name}.${member}`)]));

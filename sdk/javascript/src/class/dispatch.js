@@ -1,5 +1,6 @@
 // The shard handler of a class. `docs/design/classes.md` defines the calling convention.
 
+import { owningCall } from "../context.js";
 import { fail } from "../fail.js";
 import { Failed, Invalid } from "../failure.js";
 import { decode, encode } from "../utf8.js";
@@ -114,6 +115,15 @@ function methodOf(definition, { request, from, isQuery, isInterruptCheck }) {
 }
 
 /**
+ * A query that waited would delay the object's commits.
+ *
+ * @param {Method} method
+ */
+function forbidWaiting({ name }) {
+  owningCall()?.forbidWaiting(`the query ${name} cannot wait for I/O or a timer, such as fetch or setTimeout: await only state, SQL and computation, or use @call`);
+}
+
+/**
  * @param {Method} method
  * @param {unknown} result
  * @returns {Reply}
@@ -134,7 +144,7 @@ function invoke(session, invocation, method, values) {
   if (invocation.isInterruptCheck) return EMPTY;
   const result = method.body.apply(objectOf(session), values);
   if (!isThenable(result)) return replyOf(method, result);
-  if (method.kind === "query") throw new TypeError(`${method.name} returned a promise, but a query must be synchronous: use @call`);
+  if (method.kind === "query") forbidWaiting(method);
   return Promise.resolve(result).then((value) => replyOf(method, value));
 }
 
@@ -171,7 +181,7 @@ function runMethod(session, invocation) {
   else if (isQuery && invocation.search !== "") given = parseArguments(invocation.params.args ?? "");
   const values = method.schemas === undefined ? given : validate(method.name, method.schemas, given);
   if (!(values instanceof Promise)) return withBackground(session, () => invoke(session, invocation, method, values));
-  if (isQuery) throw new TypeError(`a schema of ${method.name} is asynchronous, but a query must be synchronous`);
+  if (isQuery) forbidWaiting(method);
   return values.then((valid) => withBackground(session, () => invoke(session, invocation, method, valid)));
 }
 

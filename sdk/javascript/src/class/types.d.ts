@@ -118,8 +118,22 @@ export type MethodName<T extends AnyDurable> = {
 /** Another object's methods as one-way messages. */
 export type MessageStub<T extends AnyDurable> = { [Name in MethodName<T>]: T[Name] extends (...args: infer Args) => unknown ? (...args: Args) => void : never };
 
-/** Another object's methods as queries. */
-export type QueryStub<T extends AnyDurable> = Pick<T, MethodName<T>>;
+/** Another object's methods as queries. They return their results directly, even if they are `async`. */
+export type QueryStub<T extends AnyDurable> = {
+  [Name in MethodName<T>]: T[Name] extends (...args: infer Args) => infer Result
+    ? [Extract<Result, PromiseLike<unknown>>] extends [never]
+      ? T[Name]
+      : (...args: Args) => Awaited<Result>
+    : never;
+};
+
+/** The class's own methods as queries. Like `OwnStub`, it infers from the receiver. Synchronous methods fall through to `T`. */
+type OwnQueryStub<T> = {
+  [Name in keyof T]: <Args extends unknown[], Result extends PromiseLike<unknown>>(
+    this: { "~target": Record<Name, (...args: Args) => Result> },
+    ...args: NoInfer<Args>
+  ) => Awaited<Result>;
+} & { "~target": T } & T;
 
 /**
  * The class's own methods as one-way calls. Inside a class, conditional types on `this` are not resolved, so each method infers
@@ -168,7 +182,7 @@ export abstract class Durable<Events extends object = Record<string, unknown>, H
   send<Other extends AnyDurable>(workload: string, key: string): MessageStub<Other>;
 
   /** Runs a query on an object of this class: `this.query("bob").count()`. It is not part of the transaction. */
-  query(key: string): this;
+  query(key: string): OwnQueryStub<this>;
   /** Runs a query on an object of another workload, which needs the grant `ask:WORKLOAD`. */
   query<Other extends AnyDurable>(workload: string, key: string): QueryStub<Other>;
 
@@ -217,12 +231,11 @@ type Outputs<List extends Schemas> = List extends readonly []
 /** Applies to a method that accepts the schemas' outputs. */
 type MethodDecorator<List extends Schemas> = (method: (...args: Outputs<List>) => unknown, context: ClassMethodDecoratorContext) => void;
 
-type Synchronous<Result> = 0 extends 1 & Result ? unknown : [Extract<Result, PromiseLike<unknown>>] extends [never] ? unknown : "a query must be synchronous";
 type Published<This, Name> = This extends AnyDurable ? ([Name] extends [keyof EventsOf<This>] ? unknown : { "unknown event": Exclude<Name, keyof EventsOf<This>> }) : unknown;
 
-type QueryDecorator<List extends Schemas, Name> = <This, Result>(
-  method: (...args: Outputs<List>) => Result,
-  context: ClassMethodDecoratorContext<This> & NoInfer<Synchronous<Result> & Published<This, Name>>,
+type QueryDecorator<List extends Schemas, Name> = <This>(
+  method: (...args: Outputs<List>) => unknown,
+  context: ClassMethodDecoratorContext<This> & NoInfer<Published<This, Name>>,
 ) => void;
 
 export interface CallOptions {
@@ -243,8 +256,8 @@ export function call<List extends Schemas>(...schemas: List): MethodDecorator<Li
 export function call<List extends Schemas>(options: CallOptions, ...schemas: List): MethodDecorator<List>;
 export function call<List extends Schemas>(...schemasAndOptions: [...List, CallOptions]): MethodDecorator<List>;
 
-/** Lets clients and other objects call a synchronous, read-only method. It does not wait for a running call. */
-export function query<Result>(method: (...args: never) => Result, context: ClassMethodDecoratorContext & NoInfer<Synchronous<Result>>): void;
+/** Lets clients and other objects call a read-only method. It does not wait for a running call. It can be `async`, but cannot await I/O or a timer. */
+export function query(method: (...args: never) => unknown, context: ClassMethodDecoratorContext): void;
 export function query<List extends Schemas>(...schemas: List): QueryDecorator<List, never>;
 export function query<List extends Schemas, const Name extends string = never>(options: QueryOptions<Name>, ...schemas: List): QueryDecorator<List, Name>;
 export function query<List extends Schemas, const Name extends string = never>(...schemasAndOptions: [...List, QueryOptions<Name>]): QueryDecorator<List, Name>;

@@ -160,7 +160,20 @@ export default class Probe extends Durable<{ changed: number; progress: string }
   }
 
   @query waitsInQuery() {
-    return pause(60_000) as unknown;
+    return pause(60_000);
+  }
+
+  @query async asyncCount(action?: "write" | "pause" | "reject") {
+    // More microtasks than pass before a call checks for a stall.
+    for (let tick = 0; tick < 200; tick++) await Promise.resolve();
+    if (action === "write") this.state.set("count", 99);
+    if (action === "pause") await pause(0);
+    if (action === "reject") throw new Conflict("rejected");
+    return this.count();
+  }
+
+  @call asyncCountOf(key: string) {
+    return this.query(key).asyncCount() + 1;
   }
 
   @call ban(name: string) {

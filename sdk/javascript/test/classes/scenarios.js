@@ -94,6 +94,16 @@ export function classScenarios(host) {
     assert.equal(await probe.add(1), 1);
   });
 
+  test("an async query can await promises that need no I/O", async () => {
+    const probe = host.probe("async-queries");
+    await probe.add(3);
+    await assert.rejects(probe.asyncCount("write"), { tag: "trap" });
+    await assert.rejects(probe.asyncCount("pause"), { tag: "trap" });
+    await assert.rejects(probe.asyncCount("reject"), { tag: "conflict" });
+    assert.equal(await probe.asyncCount(), 3);
+    assert.equal(await host.probe("async-querying").asyncCountOf("async-queries"), 4);
+  });
+
   test("authorize guards calls, queries, interrupts and sockets", async () => {
     const eve = host.probe("guarded", { "x-name": "eve" });
     for (const method of ["add", "count", "stop"]) await assert.rejects(eve[method](1), { tag: "failed", message: /not authorized to call/ });
