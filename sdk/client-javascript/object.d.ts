@@ -73,13 +73,11 @@ export interface RemoteQuery<Args extends readonly unknown[], Result, Events> ex
   subscribe(...args: Args): Subscription<Result, Events>;
 }
 
-/** A query is synchronous, so a method that returns a promise has no `subscribe`. */
+/** Decorators do not change types, so every method has `subscribe`. */
 type RemoteMethod<Method, Events> = Method extends (...args: infer Args) => infer Result
   ? unknown extends Result
     ? RemoteQuery<Args, Result, Events>
-    : [Extract<Result, PromiseLike<unknown>>] extends [never]
-      ? RemoteQuery<Args, Jsonified<Result>, Events>
-      : RemoteCall<Args, Jsonified<Awaited<Result>>>
+    : RemoteQuery<Args, Jsonified<Awaited<Result>>, Events>
   : never;
 
 /** The properties that the proxy does not turn into methods. */

@@ -37,7 +37,7 @@ void room.onMessage;
 void room.erase;
 // @ts-expect-error: wrong argument of a subscription
 room.history.subscribe("1");
-// @ts-expect-error: an async method is not a query
+// An async method can be a query.
 room.sayAfter.subscribe(5, "hi");
 // @ts-expect-error: an idempotency key belongs to one call
 client.object<Room>("chat", "lobby", { idempotencyKey: "k" });
