@@ -1,12 +1,15 @@
 // What somebody can do to the cluster: each as a button, as a command, and as a request.
 
 import { cluster } from "./cluster.js";
+import { commandLine } from "./command-line.js";
 import { count, number, quoted, segment } from "./words.js";
 
 /**
  * @typedef {object} Action
  * @property {string} label what the button says
  * @property {string[]} command the words behind `shardloom`
+ * @property {string[]} [operands] further arguments, which may start with a dash
+ * @property {Record<string, string | number>} [options] options whose values may start with a dash
  * @property {'reader' | 'deployer' | 'admin'} role who may do it
  * @property {string} method
  * @property {string} path
@@ -19,7 +22,7 @@ import { count, number, quoted, segment } from "./words.js";
 
 /** @param {Action} action */
 export function commandOf(action) {
-  return ["shardloom", ...action.command.map(quoted)].join(" ");
+  return commandLine(action.command.map(quoted).join(" "), action.operands ?? [], action.options);
 }
 
 const workload = (/** @type {string} */ name) => `/v1/workloads/${segment(name)}`;
@@ -278,7 +281,9 @@ export function changeTimer(name, key, timer, act) {
   return {
     label: act === "run" ? "Run now" : "Delete",
     kind: act === "run" ? undefined : "quiet",
-    command: ["timers", name, key, `--${act}`, timer],
+    command: ["timers"],
+    operands: [name, key],
+    options: { [act]: timer },
     role: "admin",
     method: "POST",
     path: `${workload(name)}/timers`,
@@ -300,7 +305,9 @@ export function changeMessage(name, key, message, act) {
   return {
     label: act === "run" ? "Retry" : "Delete",
     kind: act === "run" ? undefined : "quiet",
-    command: ["messages", name, key, `--${act}`, String(message)],
+    command: ["messages"],
+    operands: [name, key],
+    options: { [act]: message },
     role: "admin",
     method: "POST",
     path: `${workload(name)}/messages`,

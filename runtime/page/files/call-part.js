@@ -2,6 +2,7 @@
 
 import { Failure, send } from "./api.js";
 import { cluster } from "./cluster.js";
+import { commandLine } from "./command-line.js";
 import { command } from "./doing.js";
 import { beginning, fill, make, say } from "./dom.js";
 import { callTarget, latency, quoted, segment } from "./words.js";
@@ -52,12 +53,13 @@ export function callPart(name, key, after) {
     // What begins like this would name a file, or standard input.
     const isLong = body.value.length > TYPED_MAX;
     const isSpecial = !isLong && (body.value.startsWith("@") || body.value === "-");
-    const words = ["shardloom", "call", name, key];
-    if (method.value) words.push("--method", method.value);
-    if (body.value) words.push("--body", isSpecial ? "-" : isLong ? "@FILE" : body.value);
-    if (issuer || token.value) words.push("--token-file", "TOKEN_FILE");
+    /** @type {Record<string, string>} */
+    const options = {};
+    if (method.value) options.method = method.value;
+    if (body.value) options.body = isSpecial ? "-" : isLong ? "@FILE" : body.value;
+    if (issuer || token.value) options["token-file"] = "TOKEN_FILE";
     const before = isSpecial ? `printf %s ${quoted(body.value)} | ` : "";
-    fill(same, command(before + words.map(quoted).join(" ")));
+    fill(same, command(before + commandLine("call", [name, key], options)));
   }
 
   /** @param {SubmitEvent} event */

@@ -1,16 +1,13 @@
 // The tables of an object's SQL database, and their rows.
 
-import { Failure, may, send } from "./api.js";
+import { may } from "./api.js";
+import { commandLine } from "./command-line.js";
 import { command } from "./doing.js";
-import { cell, fill, make, say, table } from "./dom.js";
-import { count, number, quoted, segment } from "./words.js";
+import { fill, make } from "./dom.js";
+import { loader } from "./loader.js";
+import { PAGE_ROWS, VALUE_LENGTH_MAX, readSql, resultTable } from "./sql-results.js";
+import { count, number } from "./words.js";
 
-/** @import { SqlResult, SqlValue } from '../shapes.js' */
-
-/** Rows per page, which is about two screens. */
-const PAGE_ROWS = 50;
-/** Characters shown of a text, and bytes of a blob. The node sends little more, because a value can have 8 MiB. */
-const VALUE_LENGTH_MAX = 500;
 /** The maximum size of a character in UTF-8. */
 const CHARACTER_BYTES_MAX = 4;
 
@@ -23,46 +20,15 @@ const CHARACTER_BYTES_MAX = 4;
  * @returns {HTMLElement}
  */
 export function databasePart(name, key, signal) {
-  const status = make("p", { class: "result", role: "status" });
   const tables = make("div", { class: "row", role: "group", "aria-label": "Tables" });
   const rows = make("div", { class: "rows" });
   const pager = make("div", { class: "row" });
-  let pending = new AbortController();
-
-  /**
-   * Runs a read-only statement. Without one, lists the tables.
-   *
-   * @param {AbortSignal} until
-   * @param {string} [statement]
-   * @returns {Promise<SqlResult>}
-   */
-  async function query(until, statement) {
-    const path = `/v1/workloads/${segment(name)}/sql`;
-    const response = await send("POST", path, { body: { key, statement }, signal: until });
-    return /** @type {Promise<SqlResult>} */ (response.json());
-  }
-
-  /**
-   * Cancels the previous load, runs another, and shows its summary or its error.
-   *
-   * @param {(until: AbortSignal) => Promise<string>} action
-   */
-  async function load(action) {
-    pending.abort();
-    pending = new AbortController();
-    const until = AbortSignal.any([signal, pending.signal]);
-    status.classList.remove("bad");
-    say(status, "Loading…");
-    try {
-      say(status, await action(until));
-    } catch (error) {
-      if (until.aborted) return;
-      fill(rows);
-      fill(pager);
-      status.classList.toggle("bad", !(error instanceof Failure && error.code === "not-found"));
-      say(status, error instanceof Error ? error.message : String(error));
-    }
-  }
+  const { status, load } = loader(signal, () => {
+    fill(rows);
+    fill(pager);
+  });
+  /** @type {(until: AbortSignal, statement?: string) => ReturnType<typeof readSql>} */
+  const query = (until, statement) => readSql(name, key, until, statement);
 
   /** @param {AbortSignal} until */
   async function showTables(until) {
@@ -94,11 +60,7 @@ export function databasePart(name, key, signal) {
     const values = columns.map(shortened).join(", ");
     const result = await query(until, `SELECT ${values} FROM ${source} LIMIT ${PAGE_ROWS + 1} OFFSET ${offset}`);
     const page = result.rows.slice(0, PAGE_ROWS);
-    const { element, body } = table(`Rows of ${tableName}`, columns);
-    for (const row of page) {
-      body.append(make("tr", {}, ...row.map((value, index) => cell(columns[index] ?? "", valueNode(value)))));
-    }
-    fill(rows, element);
+    fill(rows, resultTable(`Rows of ${tableName}`, columns, page));
     const pageButton = (/** @type {string} */ label, /** @type {number} */ start) =>
       make("button", { type: "button", click: () => void load((next) => showRows(next, tableName, start)) }, label);
     fill(
@@ -120,7 +82,7 @@ export function databasePart(name, key, signal) {
     { class: "card database" },
     make("h2", {}, "SQL database"),
     make("div", { class: "row" }, button, make("span", { class: "note" }, note)),
-    command(`shardloom sql ${quoted(name)} ${quoted(key)}`),
+    command(commandLine("sql", [name, key])),
     tables,
     status,
     rows,
@@ -146,27 +108,4 @@ function shortened(column) {
   const value = identifier(column);
   const isLong = `octet_length(${value}) > ${CHARACTER_BYTES_MAX * VALUE_LENGTH_MAX}`;
   return `iif(${isLong}, substr(${value}, 1, ${VALUE_LENGTH_MAX + 1}), ${value})`;
-}
-
-/**
- * Renders a value. `NULL` and blobs are styled, so that no text looks like them.
- *
- * @param {SqlValue} value
- * @returns {string | HTMLElement}
- */
-function valueNode(value) {
-  if (value === null) return make("code", { class: "note" }, "NULL");
-  if (typeof value === "number") return String(value);
-  if (typeof value === "string") return truncate(value, VALUE_LENGTH_MAX);
-  if ("blob" in value) return make("code", { class: "note" }, `x'${truncate(value.blob, 2 * VALUE_LENGTH_MAX)}'`);
-  return "integer" in value ? value.integer : value.real;
-}
-
-/**
- * @param {string} text
- * @param {number} charactersMax
- */
-function truncate(text, charactersMax) {
-  const characters = Array.from(text);
-  return characters.length > charactersMax ? `${characters.slice(0, charactersMax).join("")}…` : text;
 }

@@ -3,11 +3,15 @@
 import { may, read } from "./api.js";
 import { callPart } from "./call-part.js";
 import { cluster } from "./cluster.js";
+import { commandLine } from "./command-line.js";
 import { databasePart } from "./database-part.js";
 import { command } from "./doing.js";
 import { beginning, cell, fill, list, make, say, table } from "./dom.js";
 import { waitingRows } from "./given-up-part.js";
-import { ago, bytes, count, latency, moment, quoted, segment } from "./words.js";
+import { objectWorkload } from "./object-support.js";
+import { restorePoints } from "./restore-points.js";
+import { sqlPrompt } from "./sql-prompt.js";
+import { ago, bytes, count, latency, moment, segment } from "./words.js";
 import { workflowPart } from "./workflow-part.js";
 
 /** @import { LastCall, ObjectPlace, Objects, Rows } from '../shapes.js' */
@@ -116,11 +120,13 @@ function parts(name, key, signal) {
     workflow.element,
     calls.element,
     callPart(name, key, () => {
-      calls.show();
+      if (may("admin")) calls.show();
       workflow.refresh();
     }),
     statePart(name, key, signal),
     databasePart(name, key, signal),
+    objectWorkload(name) && sqlPrompt(name, key, signal),
+    objectWorkload(name) && restorePoints(name, key, signal),
     waitingPart(name, key, signal),
   ];
 }
@@ -258,7 +264,7 @@ function statePart(name, key, signal) {
     { class: "card" },
     make("h2", {}, "State"),
     make("div", { class: "row" }, button, make("span", { class: "note" }, about)),
-    command(`shardloom state ${quoted(name)} ${quoted(key)}`),
+    command(commandLine("state", [name, key])),
     note,
     rows,
     more,
@@ -279,7 +285,7 @@ function stateRow(row) {
 
 /** @param {NonNullable<Rows['database']>} database */
 function databaseRow(database) {
-  const summary = `SQL database, ${bytes(database.bytes)} in ${count(database.pages, "page")}`;
+  const summary = `SQL database, ${bytes(database.used_bytes)} in use`;
   return make("tr", {}, cell("Key", "$sql"), cell("Value", summary));
 }
 

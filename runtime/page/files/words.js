@@ -110,7 +110,18 @@ export function shortId(id) {
  * @param {string} word
  */
 export function quoted(word) {
-  return /^[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+  // A terminal acts on pasted control characters even inside quotes, and bidirectional controls disguise a command.
+  if (/(?!\n)[\p{Cc}\p{Bidi_Control}]/u.test(word)) {
+    return `$'${word.replace(/[\p{Cc}\p{Bidi_Control}'\\!]/gu, octalEscapes)}'`;
+  }
+  // zsh expands a word that starts with `=`.
+  return /^(?!=)[\w@%+=:,./-]+$/.test(word) ? word : `'${word.replaceAll("'", `'\\''`)}'`;
+}
+
+/** @param {string} character */
+function octalEscapes(character) {
+  const encoded = new TextEncoder().encode(character);
+  return Array.from(encoded, (byte) => `\\${byte.toString(8).padStart(3, "0")}`).join("");
 }
 
 /**

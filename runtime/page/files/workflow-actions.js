@@ -18,7 +18,8 @@ export const FINISHED = ["completed", "failed", "cancelled"];
 export function workflowActions(name, key, after) {
   /** @type {(method: string, values?: unknown[], words?: string[]) => Omit<Action, 'label' | 'done'>} */
   const change = (method, values = [], words = []) => ({
-    command: ["workflow", method, name, key, ...words],
+    command: ["workflow", method],
+    operands: [name, key, ...words],
     role: "admin",
     method: "POST",
     path: `/v1/workloads/${segment(name)}/workflow`,

@@ -1,9 +1,10 @@
 // The status and steps of an object that is a workflow run.
 
 import { Failure, may, read } from "./api.js";
+import { commandLine } from "./command-line.js";
 import { command } from "./doing.js";
 import { beginning, cell, fill, list, make, say, table } from "./dom.js";
-import { ago, count, latency, moment, quoted, segment, span } from "./words.js";
+import { ago, count, latency, moment, segment, span } from "./words.js";
 import { FINISHED, workflowActions } from "./workflow-actions.js";
 import { statusText } from "./workflow-runs.js";
 
@@ -54,7 +55,7 @@ export function workflowPart(name, key, signal) {
       make("span", { class: "note" }, "Reads of these values are recorded in the audit log."),
     ),
     values,
-    command(`shardloom workflow show ${quoted(name)} ${quoted(key)}`),
+    command(commandLine("workflow show", [name, key])),
     readError,
   );
   let timeout = 0;

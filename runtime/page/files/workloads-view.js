@@ -7,6 +7,7 @@ import { command, doing } from "./doing.js";
 import { fill, list, make, say } from "./dom.js";
 import { givenUpPart } from "./given-up-part.js";
 import { logPart } from "./log-part.js";
+import { objectList } from "./object-list.js";
 import { versionCard } from "./version-card.js";
 import { ago, clock, count, segment } from "./words.js";
 import { workflowRuns } from "./workflow-runs.js";
@@ -171,6 +172,7 @@ function one(name, signal) {
     make("div", { class: "card" }, actions),
     past,
     workflowRuns(name, signal),
+    objectList(name, signal),
     givenUpPart(name, signal),
     logPart(name, signal),
     endPart(name, signal),

@@ -75,7 +75,7 @@ describe("the database card", { skip, timeout: 300_000 }, () => {
     assert.equal(await card.locator("td").count(), 0);
 
     await page.getByRole("button", { name: "Load state" }).click();
-    await page.getByText(/^SQL database, 3\.8 MiB in \d+ pages$/).waitFor();
+    await page.getByText(/^SQL database, 3\.8 MiB in use$/).waitFor();
     await page.getByText("1 row loaded.").waitFor();
 
     await page.evaluate(() => void (location.hash = "object/kv/adda"));
