@@ -45,9 +45,19 @@ const OPTIONS: [&str; 21] = [
     "OMIT_WAL",
 ];
 
-/// The only change to SQLite's source. With this flag, SQLite reuses a free page without journaling it, so
-/// rows that were rolled back would stay in the file.
-const PATCH: [&str; 2] = ["#define PAGER_GET_NOCONTENT     0x01", "#define PAGER_GET_NOCONTENT     0x00"];
+/// The changes to SQLite's source.
+const PATCHES: [[&str; 2]; 3] = [
+    // With this flag, SQLite reuses a free page without journaling it, so rows that were rolled back would
+    // stay in the file.
+    ["#define PAGER_GET_NOCONTENT     0x01", "#define PAGER_GET_NOCONTENT     0x00"],
+    // The next two install `journal.c`.
+    [
+        "sqlite3MemJournalOpen(pPager->jfd);",
+        "void journal_wrap(sqlite3_file*); sqlite3MemJournalOpen(pPager->jfd); \
+         if( !pPager->tempFile ) journal_wrap(pPager->jfd);",
+    ],
+    ["return p->pMethods==&MemJournalMethods;", "return p->pMethods && p->pMethods->xClose==memjrnlClose;"],
+];
 
 /// Build the embedded SQLite from the amalgamation in the libsqlite3-sys crate.
 #[derive(Args)]
@@ -61,17 +71,23 @@ impl Sqlite {
     pub(crate) fn run(self) -> Result<()> {
         let work = tempfile::tempdir().context("cannot create a temporary directory")?;
         let amalgamation = download_amalgamation(work.path())?;
-        let (source, patched) =
-            (fs::read_to_string(amalgamation.join("sqlite3.c"))?, work.path().join("sqlite3.c"));
-        ensure!(source.matches(PATCH[0]).count() == 1, "the patch does not apply to this version of SQLite");
-        fs::write(&patched, source.replace(PATCH[0], PATCH[1]))?;
+        let mut source = fs::read_to_string(amalgamation.join("sqlite3.c"))?;
+        for [old, new] in PATCHES {
+            ensure!(
+                source.matches(old).count() == 1,
+                "a patch does not apply to this version of SQLite: {old}"
+            );
+            source = source.replace(old, new);
+        }
+        let patched = work.path().join("sqlite3.c");
+        fs::write(&patched, source)?;
         let (sources, output) = (repository().join(DIRECTORY), work.path().join("sqlite.wasm"));
         let mut zig = Zig::find()?.command();
         zig.args(["cc", "-target", "wasm32-wasi", "-mexec-model=reactor", "-O2", "-s", "-g0", "-Wall"]);
         zig.arg("-Wl,-z,stack-size=524288").args(OPTIONS.map(|option| format!("-DSQLITE_{option}")));
         zig.arg("-I").arg(&amalgamation).arg(patched);
         run(zig
-            .args(["vfs.c", "execute.c", "string.c"].map(|name| sources.join(name)))
+            .args(["vfs.c", "execute.c", "journal.c", "string.c"].map(|name| sources.join(name)))
             .arg("-o")
             .arg(&output))?;
         let (module, path) = (fs::read(&output)?, sources.join("sqlite.wasm"));

@@ -1,4 +1,4 @@
-//! Formatting of wall-clock times. For display only: no decision depends on them.
+//! Formatting and parsing of wall-clock times.
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
@@ -16,7 +16,7 @@ pub fn format_utc(unix_ms: u64) -> String {
     format!("{year}-{}.{:03}Z", time.strftime("%m-%dT%H:%M:%S"), unix_ms % 1_000)
 }
 
-/// Returns this machine's wall-clock time in milliseconds since the Unix epoch. For display only.
+/// Returns this machine's wall-clock time in milliseconds since the Unix epoch.
 pub fn now_unix_ms() -> u64 {
     let since_1970 = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since_1970.as_millis()).unwrap_or(u64::MAX)
@@ -30,6 +30,12 @@ pub fn format_span(seconds: u64) -> String {
         7_200..172_800 => format!("{} h", seconds / 3_600),
         _ => format!("{} days", seconds / 86_400),
     }
+}
+
+/// Parses a time with an offset, or the output of [`format_utc`]. Returns milliseconds since 1970.
+pub fn parse_time(text: &str) -> Option<u64> {
+    let text = text.trim().to_ascii_uppercase().replace(" UTC", "Z").replace(" +", "+").replace(" -", "-");
+    text.parse::<jiff::Timestamp>().ok()?.as_millisecond().try_into().ok()
 }
 
 #[cfg(test)]

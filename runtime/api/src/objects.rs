@@ -147,6 +147,13 @@ pub struct StagedRestoreQuery {
     /// database, and fails with `conflict` if it has another stamp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database_stamp: Option<String>,
+    /// For `commit`, the ID of the object's history. If it is set, the restore keeps the object's messages and
+    /// idempotency records, and fails if the object has been erased.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rewind: Option<u64>,
+    /// With `rewind`, whether to commit even if the history has no space for the replaced state.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub force: bool,
 }
 
 /// A step of a staged restore.
@@ -171,6 +178,8 @@ impl_enum_schema!(StagedRestoreStep, ["begin", "stage", "commit", "end"]);
 pub struct StagedRestoreResult {
     /// Whether the step is complete. If not, send the same request again.
     pub complete: bool,
+    /// The restore point from before the change, if the workload has history.
+    pub restore_point: Option<u64>,
 }
 
 /// A request to erase an object.
@@ -203,6 +212,15 @@ pub struct ObjectListQuery {
     /// The maximum number of results, up to 1,000.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limit: Option<usize>,
+    /// Whether to return the size of each object.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub sizes: bool,
+    /// Whether to list the objects that have restore points, and the sizes of their histories.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub history: bool,
+    /// With `history`, list only the objects to which this version has written.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub version: Option<u64>,
 }
 
 /// A page of objects.
@@ -211,6 +229,8 @@ pub struct ObjectListQuery {
 pub struct Objects {
     /// The object keys, in order.
     pub objects: Vec<String>,
+    /// With `sizes` or `history`, the size in bytes for each key.
+    pub bytes: Vec<u64>,
     /// The value to pass as `after` for the next page. Null on the last page.
     pub next: Option<String>,
     /// The number of shards that could not be read. Their objects are not listed.
@@ -254,6 +274,8 @@ pub struct DatabaseSummary {
     pub pages: u32,
     /// The size of the database as a file.
     pub bytes: u64,
+    /// The size of the pages that are in use. Free pages take no space in the cluster.
+    pub used_bytes: u64,
     /// A hexadecimal number that changes with every write.
     pub stamp: String,
 }
@@ -291,6 +313,8 @@ pub struct RowChange {
 pub struct RowPatchResult {
     /// The number of rows set or deleted. Deleting a row that does not exist is not counted.
     pub changes: usize,
+    /// The restore point from before the change, if the workload has history.
+    pub restore_point: Option<u64>,
 }
 
 /// A key-value pair. Invalid UTF-8 and control characters are escaped as `\xNN`, and a backslash as `\\`.

@@ -36,6 +36,15 @@ pub const TIMEOUT_MS_DEFAULT: u32 = 10_000;
 /// The highest time limit of a statement. Longer work belongs on an export, where it delays no call.
 pub const TIMEOUT_MS_MAX: u32 = 120_000;
 
+/// Lists the tables and views. It omits the columns of views and of virtual tables other than FTS5, because
+/// one broken view or missing module would fail the list.
+pub const LIST_TABLES: &str = "\
+    SELECT name, type, CASE WHEN type = 'table' \
+        OR list.name IN (SELECT name FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%USING%fts5%') THEN \
+        (SELECT group_concat(name, ', ') FROM pragma_table_xinfo(list.name) WHERE hidden != 1) END AS columns \
+    FROM pragma_table_list AS list \
+    WHERE schema = 'main' AND type != 'shadow' AND name NOT GLOB 'sqlite_*' ORDER BY name";
+
 /// A statement to run on an object's database.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -74,4 +83,6 @@ pub struct SqlResult {
     pub committed: bool,
     /// Whether the request created the object's database.
     pub created: bool,
+    /// The restore point from before the change, if the workload has history.
+    pub restore_point: Option<u64>,
 }

@@ -3,6 +3,7 @@
 //! supported encoding.
 
 use std::borrow::Cow;
+use std::fmt::Write as _;
 
 /// The byte order mark, which editors write first to indicate a file's encoding.
 const BOM: char = '\u{feff}';
@@ -53,6 +54,46 @@ pub fn escape_line(text: &str) -> Cow<'_, str> {
 /// Escapes all control characters except newlines and tabs.
 pub fn escape_multiline(text: &str) -> Cow<'_, str> {
     escape_controls(text, |character| matches!(character, '\n' | '\t'))
+}
+
+/// Escapes bytes reversibly. A backslash is doubled, and each byte that is not printable becomes `\xNN`.
+pub fn escape_bytes(bytes: &[u8]) -> String {
+    let mut text = String::with_capacity(bytes.len());
+    let hex = |text: &mut String, bytes: &[u8]| {
+        for byte in bytes {
+            // Writing to a `String` cannot fail.
+            let _ = write!(text, "\\x{byte:02x}");
+        }
+    };
+    for chunk in bytes.utf8_chunks() {
+        for character in chunk.valid().chars() {
+            match character {
+                '\\' => text.push_str("\\\\"),
+                _ if character.is_control() => hex(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes()),
+                _ => text.push(character),
+            }
+        }
+        hex(&mut text, chunk.invalid());
+    }
+    text
+}
+
+/// Escapes the characters that JSON allows in strings, but that control a terminal or reorder its text.
+pub fn escape_json(json: &str) -> String {
+    let mut escaped = String::with_capacity(json.len());
+    for character in json.chars() {
+        if character > '~' && character.is_control() || is_layout(character) {
+            let _ = write!(escaped, "\\u{:04x}", u32::from(character));
+        } else {
+            escaped.push(character);
+        }
+    }
+    escaped
+}
+
+/// Whether a character breaks a line or changes the direction of text.
+pub fn is_layout(character: char) -> bool {
+    matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn escape_controls(text: &str, is_allowed: impl Fn(char) -> bool) -> Cow<'_, str> {

@@ -61,6 +61,9 @@ pub struct BackupManifest {
     pub shard_count: u32,
     /// The start time, in seconds since the Unix epoch. Informational only.
     pub begun_at_unix_s: u64,
+    /// The time by which all shards were read, in milliseconds. Backups of release 0.1.0 do not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub finished_at_unix_ms: Option<u64>,
     /// The software version that wrote the backup.
     pub written_by: String,
     /// The deployed workloads.
@@ -169,6 +172,7 @@ impl BackupManifest {
             cluster,
             shard_count,
             begun_at_unix_s: started_at_unix_s,
+            finished_at_unix_ms: None,
             written_by: env!("CARGO_PKG_VERSION").to_owned(),
             workloads: Vec::new(),
             undeployed: BTreeMap::new(),

@@ -14,15 +14,24 @@ pub fn map_shards<T: Send, S: Send>(
     shards: impl IntoIterator<Item = S, IntoIter: Send>,
     work: impl Fn(S) -> anyhow::Result<T> + Sync,
 ) -> anyhow::Result<Vec<T>> {
+    map_concurrently(CONCURRENCY, shards, work)
+}
+
+/// Like [`map_shards`], for any items and number of threads.
+pub fn map_concurrently<T: Send, S: Send>(
+    threads: usize,
+    items: impl IntoIterator<Item = S, IntoIter: Send>,
+    work: impl Fn(S) -> anyhow::Result<T> + Sync,
+) -> anyhow::Result<Vec<T>> {
     // Set to `None` after a failure.
-    let remaining = Mutex::new(Some(shards.into_iter().enumerate()));
+    let remaining = Mutex::new(Some(items.into_iter().enumerate()));
     let results: Mutex<Vec<(usize, anyhow::Result<T>)>> = Mutex::default();
     let next = || remaining.lock().as_mut()?.next();
     thread::scope(|scope| {
-        for _ in 0..CONCURRENCY {
+        for _ in 0..threads {
             scope.spawn(|| {
-                while let Some((number, shard)) = next() {
-                    let result = work(shard);
+                while let Some((number, item)) = next() {
+                    let result = work(item);
                     let has_failed = result.is_err();
                     results.lock().push((number, result));
                     if has_failed {

@@ -16,6 +16,8 @@ use crate::client_error::ClientError;
 
 /// How long to wait for a connection before the next server is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// The most requests that a command sends at once. Each has a thread, and keeps its connection.
+pub(crate) const CONCURRENT_REQUESTS_MAX: usize = 64;
 /// The timeout for probing whether the local node uses TLS.
 const TLS_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The first byte of a TLS alert, which a TLS server sends in response to plain HTTP.
@@ -88,6 +90,8 @@ fn agent(tls: TlsConfig, proxy: Option<Proxy>) -> Agent {
     let config = Agent::config_builder()
         .http_status_as_error(false)
         .max_redirects(0)
+        .max_idle_connections(CONCURRENT_REQUESTS_MAX)
+        .max_idle_connections_per_host(CONCURRENT_REQUESTS_MAX)
         .proxy(proxy)
         .tls_config(tls)
         .timeout_connect(Some(CONNECT_TIMEOUT))

@@ -21,7 +21,7 @@ use shardloom_protocol::workload::{
     BodyMode, HttpSpec, InstanceReuse, StateScope, WorkloadLimits, WorkloadSpec,
 };
 
-use crate::duration::Timeout;
+use crate::duration::{Retention, Timeout};
 
 /// Deploy options shared by the command line and `shardloom.toml`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Deserialize, Serialize)]
@@ -110,6 +110,13 @@ pub(crate) struct DeployOptions {
     #[arg(long, value_name = "TIME")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) timeout: Option<Timeout>,
+    /// Record restore points of each object for this long, up to `7d`. Requires object scope.
+    ///
+    /// Later deploys, canaries and rollbacks keep the setting. `off` deletes the recorded history.
+    #[arg(long, value_name = "TIME|off")]
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(crate) history: Option<Retention>,
+
     /// Hostname to route to a `wasi:http` component. Can be repeated.
     ///
     /// Requests to `http://HOST/...` are handled like requests to `/w/NAME/...`.
@@ -191,6 +198,7 @@ impl DeployOptions {
             None => None,
         };
         let timeout_ms = self.timeout.take().map(|timeout| timeout.ms);
+        let history_seconds = self.history.take().map(|retention| retention.seconds);
         self.allow_missing_imports = false;
         // The spec holds a digest, which the caller sets after the upload.
         self.shard_function = None;
@@ -198,7 +206,7 @@ impl DeployOptions {
         // Parse the rest as a node would, so that an option without a matching field is an error.
         let mut rest = serde_json::to_value(self)?;
         rest["component"] = json!(component);
-        Ok(WorkloadSpec { limits, http, timeout_ms, ..Manifest::deserialize(rest)?.spec })
+        Ok(WorkloadSpec { limits, http, timeout_ms, history_seconds, ..Manifest::deserialize(rest)?.spec })
     }
 }
 

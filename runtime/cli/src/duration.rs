@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// Parses a whole, positive number followed by a unit. A number without a unit is in seconds.
-fn parse(text: &str) -> Option<Duration> {
+pub(crate) fn parse(text: &str) -> Option<Duration> {
     let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
     let (count, unit) = text.split_at(digits);
     let count = count.parse::<u64>().ok().filter(|count| *count > 0)?;
@@ -60,6 +60,45 @@ impl From<Timeout> for String {
 }
 
 impl TryFrom<String> for Timeout {
+    type Error = String;
+
+    fn try_from(text: String) -> Result<Self, String> {
+        text.parse()
+    }
+}
+
+/// The retention of a workload's history. Zero is written as `off`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub(crate) struct Retention {
+    pub(crate) seconds: u32,
+}
+
+impl FromStr for Retention {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let seconds = if text == "off" {
+            Some(0)
+        } else {
+            Age::from_str(text).ok().and_then(|age| age.seconds.try_into().ok())
+        };
+        seconds
+            .map(|seconds| Self { seconds })
+            .ok_or_else(|| format!("invalid retention {text:?}: expected a value such as 24h or 7d, or off"))
+    }
+}
+
+impl From<Retention> for String {
+    fn from(retention: Retention) -> Self {
+        match retention.seconds {
+            0 => "off".to_owned(),
+            seconds => Age { seconds: seconds.into() }.to_string(),
+        }
+    }
+}
+
+impl TryFrom<String> for Retention {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {

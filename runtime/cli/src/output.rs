@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use shardloom_api::text::escape_multiline;
+use shardloom_api::text::{escape_json, escape_multiline};
 
 use crate::terminal::{LineStyle, colorize};
 
@@ -41,7 +41,7 @@ impl Output {
         line_style: impl Fn(&str) -> LineStyle,
     ) -> anyhow::Result<()> {
         let mut output_text = if self.json {
-            serde_json::to_string_pretty(value)?
+            escape_json(&serde_json::to_string_pretty(value)?)
         } else {
             colorize(&escape_multiline(&text()), line_style)
         };

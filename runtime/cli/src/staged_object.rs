@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use anyhow::Context;
 use shardloom_api::Code;
-use shardloom_api::objects::{STAGED_RESTORE, StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
+use shardloom_api::history::POINTS;
+use shardloom_api::objects::{
+    ObjectQuery, STAGED_RESTORE, StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep,
+};
 use shardloom_backup::files::RowSink;
 use shardloom_protocol::objects::CommitMode;
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
@@ -44,16 +47,16 @@ impl<'a> StagedRestore<'a> {
         Ok(restore)
     }
 
-    /// Uploads and commits the rows, and waits until the object serves them.
-    pub(crate) fn complete(self) -> anyhow::Result<()> {
+    /// Uploads and commits the rows, and waits until the object serves them. Returns the restore point
+    /// from before the change.
+    pub(crate) fn complete(self) -> anyhow::Result<Option<u64>> {
         let commit = self.upload().context("the object is unchanged").and_then(|parts| {
             self.run("committing the restore", StagedRestoreStep::Commit, Some(parts), &[])
         });
-        if let Err(error) = commit {
+        let commit = commit.inspect_err(|_| {
             // If this fails too, the owner discards the staged rows after their TTL.
             let _ = self.send(StagedRestoreStep::End, None, &[], SHORT_TIMEOUT);
-            return Err(error);
-        }
+        })?;
         let spinner = progress::spinner("switching to the restored rows");
         let end = self.run("waiting for the switch", StagedRestoreStep::End, None, &[]);
         spinner.finish_and_clear();
@@ -63,7 +66,20 @@ impl<'a> StagedRestore<'a> {
                  object's next call; {error:#}"
             ));
         }
-        Ok(())
+        Ok(commit.restore_point.filter(|point| self.has_point(*point)))
+    }
+
+    /// Returns false if the switch has exceeded a limit of the history.
+    fn has_point(&self, number: u64) -> bool {
+        let query = ObjectQuery { key: self.object.key.to_owned() };
+        let list = self.client.request(&POINTS, self.object.workload, &query, &(), SHORT_TIMEOUT);
+        let is_lost = list.is_ok_and(|list| list.value.points.iter().all(|point| point.number != number));
+        if is_lost {
+            output::print_stderr(
+                "shardloom: warning: the replaced state did not fit in the object's history",
+            );
+        }
+        !is_lost
     }
 
     /// Stages all rows, and returns the number of parts.
@@ -98,19 +114,24 @@ impl<'a> StagedRestore<'a> {
         step: StagedRestoreStep,
         part: Option<u32>,
         body: &[u8],
-    ) -> anyhow::Result<()> {
-        while !with_retry_if(description, may_succeed_later, || self.send(step, part, body, LONG_TIMEOUT))? {}
-        Ok(())
+    ) -> anyhow::Result<StagedRestoreResult> {
+        loop {
+            let result =
+                with_retry_if(description, may_succeed_later, || self.send(step, part, body, LONG_TIMEOUT))?;
+            if result.complete {
+                return Ok(result);
+            }
+        }
     }
 
-    /// Sends a request once, and returns whether it is complete.
+    /// Sends a request once.
     fn send(
         &self,
         step: StagedRestoreStep,
         part: Option<u32>,
         body: &[u8],
         timeout: Duration,
-    ) -> anyhow::Result<bool> {
+    ) -> anyhow::Result<StagedRestoreResult> {
         let ObjectContents { workload, key, mode, .. } = self.object;
         let query = StagedRestoreQuery {
             key: key.to_owned(),
@@ -121,13 +142,15 @@ impl<'a> StagedRestore<'a> {
             if_absent: mode == CommitMode::IfAbsent,
             database_stamp: match mode {
                 CommitMode::Database { stamp } => Some(format!("{stamp:032x}")),
-                CommitMode::Replace | CommitMode::IfAbsent => None,
+                _ => None,
             },
+            rewind: if let CommitMode::Rewind { history, .. } = mode { Some(history) } else { None },
+            force: matches!(mode, CommitMode::Rewind { force: true, .. }),
         };
         let request =
             OutgoingRequest::for_endpoint(&STAGED_RESTORE, workload, &query).body(body).deadline(timeout);
         let request = request.header("content-type", STAGED_RESTORE.request_content.media_type());
-        Ok(self.client.send_json::<StagedRestoreResult>(request)?.value.complete)
+        Ok(self.client.send_json::<StagedRestoreResult>(request)?.value)
     }
 }
 
@@ -136,8 +159,8 @@ pub(crate) fn is_rejection(error: &anyhow::Error, codes: &[Code]) -> bool {
     codes.iter().any(|code| problem.is(*code))
 }
 
-/// Every request is idempotent, so one that may have been executed is retried too.
-fn may_succeed_later(error: &anyhow::Error) -> bool {
+/// Whether to retry an idempotent request. That includes one that may have been executed.
+pub(crate) fn may_succeed_later(error: &anyhow::Error) -> bool {
     let Some(ClientError::Rejected { problem, .. }) = error.downcast_ref() else {
         return is_transient(error);
     };

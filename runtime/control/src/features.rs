@@ -112,3 +112,7 @@ pub const ADMIN_CALLS: FormatLevel = FormatLevel(11);
 pub const MOVE_WAITS: FormatLevel = FormatLevel(11);
 /// Handlers can send ephemeral frames to WebSockets.
 pub const EPHEMERAL_FRAMES: FormatLevel = FormatLevel(11);
+/// Owners record and read history, measure objects, and run an operator's migrations.
+pub const OBJECT_COMMANDS: FormatLevel = FormatLevel(11);
+/// A call can change more SQL pages than one log entry holds.
+pub const PAGE_PATCHES: FormatLevel = FormatLevel(11);

@@ -46,7 +46,11 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
         origins,
         resident,
         interrupting,
+        history_seconds,
     } = spec;
+    if history_seconds.is_some() || limits.object_bytes.is_some() || limits.history_bytes.is_some() {
+        return FormatLevel(11);
+    }
     // Older builds reject such a name when they decode it.
     if hosts.iter().any(|host| host.as_str().ends_with(|character: char| character.is_ascii_digit())) {
         return FormatLevel(11);
@@ -155,5 +159,14 @@ mod tests {
             )
         };
         assert_eq!(["web", "web1", "127.0.0.1"].map(level), [Some(8), Some(11), None]);
+    }
+
+    #[test]
+    fn history_and_object_quotas_need_level_11() {
+        let mut specs = [(); 3].map(|()| WorkloadSpec::default());
+        specs[0].history_seconds = Some(60);
+        specs[1].limits.object_bytes = Some(1);
+        specs[2].limits.history_bytes = Some(1);
+        assert_eq!(specs.map(|spec| required_by_spec(&spec)), [FormatLevel(11); 3]);
     }
 }

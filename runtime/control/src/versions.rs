@@ -186,6 +186,11 @@ impl Workload {
         self.check_no_canary(name)?;
         let next = self.new_version(index, spec);
         self.make_current(index, next);
+        // A rollback must not discard the history that is needed to repair the damage.
+        let history_seconds = self.current.spec.history_seconds;
+        for other in self.others.values_mut().filter(|other| other.spec.history_seconds != history_seconds) {
+            Arc::make_mut(other).spec.history_seconds = history_seconds;
+        }
         Ok(self.newest)
     }
 

@@ -7,7 +7,7 @@
 #include "sqlite3.h"
 
 // The options of `execute`, and the bits of its result. `../src/sql/sandbox.rs` has the same constants.
-enum { REOPEN = 1, NEW_CALL = 2, READ_ONLY = 4, MIGRATION = 8, HAS_VALUES = 16 };
+enum { REOPEN = 1, NEW_CALL = 2, READ_ONLY = 4, MIGRATION = 8, HAS_VALUES = 16, DUMP = 32, DISCARD = 64 };
 enum { IN_TRANSACTION = 1, IS_CUSTOMIZED = 2, MAY_ORPHAN_ROWS = 4 };
 
 // The number of prepared statements that a connection retains, and the longest text of one. An application's
@@ -28,6 +28,8 @@ static const char *const CONNECTION_PRAGMAS[] = {
 };
 static const char *const TRUE_WORDS[] = {"on", "true", "yes", NULL};
 static const char *const WRITE_KEYWORDS[] = {"INSERT", "UPDATE", "DELETE", "REPLACE", "WITH", NULL};
+// Statements that are not read-only, but work when a quota is used up.
+static const char *const QUOTA_EXEMPT_KEYWORDS[] = {"DELETE", "DROP", "BEGIN", NULL};
 
 typedef struct {
   char *text;
@@ -45,7 +47,7 @@ static bool is_customized;
 static bool may_orphan_rows;
 // The value that the statement being prepared assigns to `PRAGMA foreign_keys`, or -1.
 static int foreign_keys_setting;
-// The text that is running and its current statement, or NULL during the first statement.
+// The text that is running and its current statement, or NULL if errors need no line number.
 static const char *script, *script_position;
 
 static bool is_listed(const char *const *names, const char *name) {
@@ -91,8 +93,10 @@ static bool fail_from_db(void) {
 
 static int authorize_pragma(const char *name, const char *argument) {
   if (!argument || is_listed(STATELESS_PRAGMAS, name)) return SQLITE_OK;
+  if (options & DUMP && sqlite3_stricmp(name, "writable_schema") == 0) return SQLITE_OK;
+  if (options & DISCARD) return SQLITE_OK;
   // A script that turned foreign keys back on would cascade the deletion of the next table that it rebuilds.
-  if (options & MIGRATION && sqlite3_stricmp(name, "foreign_keys") == 0) return SQLITE_IGNORE;
+  if (options & (MIGRATION | DUMP) && sqlite3_stricmp(name, "foreign_keys") == 0) return SQLITE_IGNORE;
   if (!is_listed(CONNECTION_PRAGMAS, name)) return SQLITE_IGNORE;
   if (sqlite3_stricmp(name, "foreign_keys") == 0) {
     foreign_keys_setting = is_listed(TRUE_WORDS, argument) || atoi(argument) > 0;
@@ -103,6 +107,9 @@ static int authorize_pragma(const char *name, const char *argument) {
 
 static int authorize(void *unused, int action, const char *first, const char *second, const char *schema,
                      const char *trigger) {
+  bool is_change = action == SQLITE_INSERT || action == SQLITE_UPDATE || action == SQLITE_DELETE;
+  // DROP TABLE also reports a DELETE.
+  if (options & MIGRATION && is_change) host_note_action(action, first, second);
   switch (action) {
     case SQLITE_PRAGMA:
       return authorize_pragma(first, second);
@@ -128,6 +135,10 @@ static int authorize(void *unused, int action, const char *first, const char *se
   return SQLITE_OK;
 }
 
+static void note_row(void *unused, int action, const char *schema, const char *table, sqlite3_int64 rowid) {
+  if (action != SQLITE_DELETE) host_note_row(table, rowid);
+}
+
 static void evict(CachedStatement *entry) {
   sqlite3_finalize(entry->statement);
   free(entry->text);
@@ -148,6 +159,28 @@ static bool reopen(void) {
   sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
   sqlite3_set_authorizer(db, authorize, NULL);
   return true;
+}
+
+// Returns to the file as of the last flush, and retains temporary objects and settings. SQLite reads a file again
+// only after it has released its lock.
+static bool discard(void) {
+  sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
+  int code = sqlite3_exec(db, "PRAGMA main.locking_mode = NORMAL; PRAGMA schema_version", NULL, NULL, NULL);
+  if (code != SQLITE_OK) return fail_from_db();
+  host_discard();
+  sqlite3_file_control(db, "main", SQLITE_FCNTL_RESET_CACHE, NULL);
+  for (int index = 0; index < CACHED_STATEMENTS_MAX; index++) evict(&cache[index]);
+  code = sqlite3_exec(db, "PRAGMA writable_schema = RESET; PRAGMA main.locking_mode = EXCLUSIVE", NULL, NULL, NULL);
+  return code == SQLITE_OK || fail_from_db();
+}
+
+// A dump writes the tables of virtual tables directly, and may quote strings as old versions of SQLite did.
+static void allow_dump(void) {
+  is_customized = true;
+  sqlite3_db_config(db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
+  sqlite3_db_config(db, SQLITE_DBCONFIG_DQS_DDL, 1, NULL);
+  sqlite3_db_config(db, SQLITE_DBCONFIG_DQS_DML, 1, NULL);
+  sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 0, NULL);
 }
 
 static bool bind(sqlite3_stmt *statement, int index) {
@@ -188,16 +221,15 @@ static bool send_row(sqlite3_stmt *statement, int columns) {
   return host_end_row();
 }
 
-static bool changes_rows(sqlite3_stmt *statement) {
-  if (sqlite3_stmt_readonly(statement)) return false;
+static bool is_one_of(sqlite3_stmt *statement, const char *const *keyword) {
   const char *text = skip_blank(sqlite3_sql(statement));
-  const char *const *keyword = WRITE_KEYWORDS;
   while (*keyword && !starts_with(text, *keyword)) keyword++;
   return *keyword != NULL;
 }
 
 static bool bind_and_step(sqlite3_stmt *statement) {
-  if (options & READ_ONLY && !sqlite3_stmt_readonly(statement) && !sqlite3_stmt_isexplain(statement)) {
+  bool is_write = !sqlite3_stmt_readonly(statement);
+  if (options & READ_ONLY && is_write && !sqlite3_stmt_isexplain(statement)) {
     return fail(SQLITE_READONLY, "the statement writes to the database, but the call is read-only");
   }
   int parameters = sqlite3_bind_parameter_count(statement);
@@ -205,6 +237,7 @@ static bool bind_and_step(sqlite3_stmt *statement) {
   for (int index = 1; index <= parameters; index++) {
     if (!bind(statement, index)) return false;
   }
+  if (is_write && !(options & MIGRATION) && !is_one_of(statement, QUOTA_EXEMPT_KEYWORDS)) host_require_quota();
   host_start_result();
   // The first step may prepare the statement again, with other columns.
   int code = sqlite3_step(statement), columns = sqlite3_column_count(statement);
@@ -218,8 +251,7 @@ static bool bind_and_step(sqlite3_stmt *statement) {
     code = sqlite3_step(statement);
   }
   if (code != SQLITE_DONE) return fail_from_db();
-  int64_t changes = changes_rows(statement) ? sqlite3_changes64(db) : 0;
-  may_orphan_rows |= changes > 0;
+  int64_t changes = is_write && is_one_of(statement, WRITE_KEYWORDS) ? sqlite3_changes64(db) : 0;
   host_end_result(changes, sqlite3_last_insert_rowid(db));
   return true;
 }
@@ -252,7 +284,7 @@ static void run_text(char *text, uint32_t bytes) {
   // A pragma takes effect when it is prepared.
   bool is_cacheable = bytes <= CACHED_TEXT_BYTES_MAX && !(options & MIGRATION) && !starts_with(first, "PRAGMA");
   for (bool is_ok = *rest || host_check_parameter_count(0); is_ok && *rest; is_cacheable = false) {
-    if (rest != first) script = text, script_position = rest;
+    if (rest != first || options & DUMP) script = text, script_position = rest;
     sqlite3_stmt *statement;
     foreign_keys_setting = -1;
     if (sqlite3_prepare_v2(db, rest, -1, &statement, &rest) != SQLITE_OK) {
@@ -287,6 +319,10 @@ __attribute__((export_name("execute"))) uint32_t execute(uint32_t bytes, uint32_
   options = new_options;
   may_orphan_rows = false;
   if (options & REOPEN && !reopen()) return IS_CUSTOMIZED;
+  if (options & DISCARD && !discard()) return IS_CUSTOMIZED;
+  if (options & DUMP) allow_dump();
+  sqlite3_update_hook(db, options & MIGRATION ? note_row : NULL, NULL);
+  int64_t changes_before = sqlite3_total_changes64(db);
   if (options & NEW_CALL) sqlite3_set_last_insert_rowid(db, 0);
   sqlite3_limit(db, SQLITE_LIMIT_LENGTH, value_bytes_max);
   if (options & MIGRATION) sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 0, NULL);
@@ -299,6 +335,7 @@ __attribute__((export_name("execute"))) uint32_t execute(uint32_t bytes, uint32_
     fail(SQLITE_NOMEM, "out of memory");
   }
   if (options & MIGRATION) sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 1, NULL);
+  may_orphan_rows |= sqlite3_total_changes64(db) != changes_before;
   return (sqlite3_get_autocommit(db) ? 0 : IN_TRANSACTION) | (is_customized ? IS_CUSTOMIZED : 0) |
          (may_orphan_rows ? MAY_ORPHAN_ROWS : 0);
 }

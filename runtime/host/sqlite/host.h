@@ -14,6 +14,17 @@ HOST(write_page) bool host_write_page(uint32_t number, const void *page);
 HOST(truncate) bool host_truncate(uint32_t page_count);
 // Moves the changes so far into the call's transaction.
 HOST(flush) bool host_flush(void);
+// Drops the changes since the last flush.
+HOST(discard) void host_discard(void);
+// Returns whether a page is unchanged since the last flush, and reads a page as it was then.
+HOST(is_page_stored) bool host_is_page_stored(uint32_t number);
+HOST(read_stored_page) void host_read_stored_page(uint32_t number, void *page);
+// Makes the next flush subject to the quotas.
+HOST(require_quota) void host_require_quota(void);
+
+// The changes of a migration: an action of the authorizer, and a row that was inserted or updated.
+HOST(note_action) void host_note_action(int action, const char *table, const char *column);
+HOST(note_row) void host_note_row(const char *table, int64_t rowid);
 
 HOST(random) void host_random(void *buffer, uint32_t bytes);
 HOST(unix_time_ms) int64_t host_unix_time_ms(void);
@@ -41,3 +52,4 @@ HOST(fail) void host_fail(int code, const char *message);
 
 // Makes the file inaccessible, or accessible again. Defined in `vfs.c`.
 void vfs_set_detached(bool is_detached);
+bool vfs_is_detached(void);

@@ -12,6 +12,7 @@ static const int64_t UNIX_EPOCH_JULIAN_MS = 210866760000000;
 static bool is_detached;
 
 void vfs_set_detached(bool value) { is_detached = value; }
+bool vfs_is_detached(void) { return is_detached; }
 
 static int file_read(sqlite3_file *file, void *buffer, int bytes, sqlite3_int64 offset) {
   uint32_t number = offset / PAGE_BYTES + 1, start = offset % PAGE_BYTES;

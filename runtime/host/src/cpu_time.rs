@@ -66,6 +66,10 @@ impl TimeLimiter {
         self.clock.clone()
     }
 
+    pub(crate) fn deadline(&self) -> Option<Instant> {
+        self.deadline
+    }
+
     pub(crate) fn clock(&self) -> CpuClock {
         self.clock.clone()
     }

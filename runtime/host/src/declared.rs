@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use serde::Deserialize;
+use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::workload::{StateScope, WorkloadLimits, WorkloadSpec};
 use wasmparser::{Parser, Payload};
 
@@ -10,6 +11,7 @@ use wasmparser::{Parser, Payload};
 const SECTION: &str = "shardloom-settings";
 /// A section of its own, because released nodes reject unknown settings.
 const METHODS_SECTION: &str = "shardloom-methods";
+const MIGRATIONS_SECTION: &str = "shardloom-migrations";
 
 /// The settings that a component needs in order to work. They grant no access to anything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -73,6 +75,11 @@ impl DeclaredSettings {
 /// Returns the names of all methods of a class, if its component lists them.
 pub fn declared_methods(bytes: &[u8]) -> Option<BTreeSet<String>> {
     serde_json::from_slice(custom_sections(bytes, METHODS_SECTION).next()?).ok()
+}
+
+/// Returns the SQL migrations of a component that lists them, oldest first.
+pub fn declared_migrations(bytes: &[u8]) -> Option<Vec<MigrationScript>> {
+    serde_json::from_slice(custom_sections(bytes, MIGRATIONS_SECTION).next()?).ok()
 }
 
 fn custom_sections<'a>(bytes: &'a [u8], name: &str) -> impl Iterator<Item = &'a [u8]> {

@@ -63,6 +63,8 @@ pub(crate) fn to_feed_result(
     result.map_err(|error| FeedError::Refused(error.to_string()))?.map_err(|rejection| match rejection {
         Rejection::Invalid(message) => FeedError::Invalid(message),
         Rejection::NotGranted(message) => FeedError::Refused(message),
-        Rejection::TooLarge(_) | Rejection::Quota(_) => FeedError::TooLarge(rejection.to_string()),
+        Rejection::TooLarge(_) | Rejection::Quota(_) | Rejection::ObjectQuota(_) => {
+            FeedError::TooLarge(rejection.to_string())
+        }
     })
 }

@@ -202,7 +202,10 @@ impl HandlerInstance {
         };
         let mut store = Store::new(&handler.engine, guest);
         store.limiter(|guest| &mut guest.limiter);
-        store.epoch_deadline_callback(|mut store| store.data_mut().time_limiter.tick());
+        store.epoch_deadline_callback(|mut store| {
+            let guest = store.data_mut();
+            guest.transaction.tick(&mut guest.time_limiter, 0)
+        });
         let reply_limits = ReplyLimits::new(limits);
         let reply_bytes = limits.reply_bytes + u64::from(limits.reply_header_bytes);
         let hostcall_bytes =
@@ -369,6 +372,11 @@ impl HandlerInstance {
         self.dead =
             !(usable && matches!(outcome, Ok(_) | Err(CallError::Failure(_) | CallError::NoResponse(_))));
         outcome
+    }
+
+    /// Reports that the last call's writes are logged or dropped, so that other calls may use their memory.
+    pub fn release_buffers(&self) {
+        self.store.data().transaction.release_buffers();
     }
 
     /// Returns whether the instance is permanently unusable, after a trap, a timeout, an exceeded limit or a

@@ -49,6 +49,8 @@ pub struct Limits {
     pub batch_bytes: u64,
     /// Total size of the keys and values that the workload may store on one shard.
     pub state_bytes: u64,
+    /// Size of one object, if it is limited.
+    pub object_bytes: Option<u64>,
     /// Total size of one call's events, and the size of an ephemeral event.
     pub event_bytes: u32,
 }
@@ -66,8 +68,15 @@ pub struct LimitsError {
 
 impl Default for Limits {
     fn default() -> Limits {
-        let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes } =
-            WriteLimits::default();
+        let WriteLimits {
+            key_bytes,
+            value_bytes,
+            changes,
+            batch_bytes,
+            state_bytes,
+            object_bytes,
+            event_bytes,
+        } = WriteLimits::default();
         Limits {
             deadline_ms: 1_000,
             memory_bytes: 64 * MIB,
@@ -87,6 +96,7 @@ impl Default for Limits {
             changes,
             batch_bytes,
             state_bytes,
+            object_bytes,
             event_bytes,
         }
     }
@@ -99,8 +109,15 @@ impl Limits {
     /// Returns a deploy's limits, with defaults for those that it does not set.
     pub fn from_workload(overrides: &WorkloadLimits) -> Limits {
         let default = Limits::default();
-        let WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes } =
-            WriteLimits::from_workload(overrides);
+        let WriteLimits {
+            key_bytes,
+            value_bytes,
+            changes,
+            batch_bytes,
+            state_bytes,
+            object_bytes,
+            event_bytes,
+        } = WriteLimits::from_workload(overrides);
         Limits {
             deadline_ms: overrides.deadline_ms.unwrap_or(default.deadline_ms),
             memory_bytes: overrides.memory_bytes.unwrap_or(default.memory_bytes),
@@ -112,6 +129,7 @@ impl Limits {
             changes,
             batch_bytes,
             state_bytes,
+            object_bytes,
             event_bytes,
             ..default
         }
@@ -119,13 +137,22 @@ impl Limits {
 
     /// Returns the limits that apply to writes.
     pub fn write_limits(&self) -> WriteLimits {
-        let Limits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes, .. } = *self;
-        WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, event_bytes }
+        let Limits {
+            key_bytes,
+            value_bytes,
+            changes,
+            batch_bytes,
+            state_bytes,
+            object_bytes,
+            event_bytes,
+            ..
+        } = *self;
+        WriteLimits { key_bytes, value_bytes, changes, batch_bytes, state_bytes, object_bytes, event_bytes }
     }
 
     /// Checks that each limit is in the allowed range, and reports the first that is not.
     pub fn check(&self) -> Result<(), LimitsError> {
-        let rows: [(&'static str, u64, u64, u64); 17] = [
+        let rows: [(&'static str, u64, u64, u64); 18] = [
             ("deadline_ms", self.deadline_ms.into(), 1, 600_000),
             ("memory_bytes", self.memory_bytes, 64 * KIB, Self::MEMORY_BYTES_MAX),
             ("table_elements", self.table_elements.into(), 0, 1_000_000),
@@ -142,6 +169,7 @@ impl Limits {
             ("changes", self.changes.into(), 0, 10_000),
             ("batch_bytes", self.batch_bytes, 0, BATCH_BYTES_MAX),
             ("state_bytes", self.state_bytes, 0, 64 * 1024 * MIB),
+            ("object_bytes", self.object_bytes.unwrap_or(1), 1, 64 * 1024 * MIB),
             ("event_bytes", self.event_bytes.into(), 0, EVENT_BYTES_MAX.into()),
         ];
         match rows.into_iter().find(|(_, value, min, max)| value < min || value > max) {

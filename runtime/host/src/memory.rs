@@ -17,6 +17,7 @@ struct MemoryPool {
 /// Sets the limit on the total linear memory of all guests in this process.
 pub fn set_memory_limit(bytes: u64) {
     PROCESS_POOL.bytes_max.store(bytes, Ordering::Relaxed);
+    crate::buffer_budget::set_from_guest_memory(bytes);
 }
 
 /// Returns whether guests use more than three quarters of the memory limit, or nearly all of the memory

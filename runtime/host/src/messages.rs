@@ -28,7 +28,7 @@ impl wit::Host for Guest {
             Ok(Err(Rejection::Invalid(message))) => Err(MessageError::Invalid(message)),
             Ok(Err(Rejection::NotGranted(message))) => Err(MessageError::Refused(message)),
             Ok(Err(Rejection::TooLarge(message))) => Err(MessageError::TooLarge(message)),
-            Ok(Err(Rejection::Quota(_))) => Err(MessageError::QuotaExceeded),
+            Ok(Err(Rejection::Quota(_) | Rejection::ObjectQuota(_))) => Err(MessageError::QuotaExceeded),
             Err(TransactionClosed) => Err(MessageError::Closed),
         })
     }

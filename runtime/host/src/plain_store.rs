@@ -59,7 +59,7 @@ impl From<Rejection> for StoreError {
             Rejection::TooLarge(message) | Rejection::Invalid(message) | Rejection::NotGranted(message) => {
                 StoreError::TooLarge(message)
             }
-            Rejection::Quota(_) => StoreError::QuotaExceeded,
+            Rejection::Quota(_) | Rejection::ObjectQuota(_) => StoreError::QuotaExceeded,
         }
     }
 }

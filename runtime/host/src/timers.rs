@@ -71,6 +71,6 @@ fn to_timer_result<T>(result: Result<Result<T, Rejection>, TransactionClosed>) -
     result.map_err(|TransactionClosed| TimerError::Closed)?.map_err(|rejection| match rejection {
         Rejection::Invalid(message) | Rejection::NotGranted(message) => TimerError::Invalid(message),
         Rejection::TooLarge(message) => TimerError::TooLarge(message),
-        Rejection::Quota(_) => TimerError::QuotaExceeded,
+        Rejection::Quota(_) | Rejection::ObjectQuota(_) => TimerError::QuotaExceeded,
     })
 }

@@ -2,18 +2,28 @@
 //! because a streamed call's transaction ends before its guest does.
 
 use std::sync::Arc;
+use wasmtime::UpdateDeadline;
 
 use parking_lot::{Mutex, MutexGuard};
 use shardloom_objects::StateError;
 use shardloom_objects::transaction::Transaction;
 
+use crate::buffer_budget::BufferLease;
 use crate::call::{CallError, CallOutput, Failure, Reply};
+use crate::cpu_time::TimeLimiter;
 
 /// A guest's current access to state. Clones refer to the same slot.
 #[derive(Clone, Default)]
-pub(crate) struct TransactionSlot(Arc<Mutex<TransactionState>>);
+pub(crate) struct TransactionSlot(Arc<SharedSlot>);
 
 #[derive(Default)]
+struct SharedSlot {
+    state: Mutex<TransactionState>,
+    lease: BufferLease,
+}
+
+#[derive(Default)]
+#[expect(clippy::large_enum_variant, reason = "a box would cost every call an allocation")]
 enum TransactionState {
     /// No call is running.
     #[default]
@@ -47,7 +57,36 @@ pub struct OpenTransaction;
 
 impl TransactionSlot {
     fn lock(&self) -> MutexGuard<'_, TransactionState> {
-        self.0.lock()
+        self.0.state.lock()
+    }
+
+    /// Handles a tick of a call that holds `other_bytes` besides its transaction.
+    pub(crate) fn tick(
+        &self,
+        time_limiter: &mut TimeLimiter,
+        other_bytes: u64,
+    ) -> wasmtime::Result<UpdateDeadline> {
+        let update = time_limiter.tick()?;
+        let must_wait = match &*self.lock() {
+            TransactionState::Open(transaction) => {
+                self.0.lease.grow_to(transaction.batch_bytes() + other_bytes)
+            }
+            _ => false,
+        };
+        let deadline =
+            time_limiter.deadline().filter(|_| must_wait && !matches!(update, UpdateDeadline::Interrupt));
+        let Some(deadline) = deadline else { return Ok(update) };
+        let slot = self.clone();
+        // After a timeout, the next tick stops the call.
+        let wait = async move {
+            let _ = tokio::time::timeout_at(deadline.into(), slot.0.lease.wait()).await;
+        };
+        Ok(UpdateDeadline::YieldCustom(1, Box::pin(wait)))
+    }
+
+    /// Returns the call's part of the budget for buffers.
+    pub(crate) fn release_buffers(&self) {
+        self.0.lease.release();
     }
 
     /// Opens a call's transaction.
@@ -57,6 +96,7 @@ impl TransactionSlot {
 
     /// Ends the transaction while the call continues.
     pub(crate) fn close(&self) -> Option<Transaction> {
+        self.release_buffers();
         Self::into_transaction(std::mem::replace(
             &mut *self.lock(),
             TransactionState::Closed { was_used: false },
@@ -75,7 +115,9 @@ impl TransactionSlot {
 
     /// Ends the call, and returns its transaction if that is still open.
     pub(crate) fn end(&self) -> Option<Transaction> {
-        Self::into_transaction(std::mem::take(&mut *self.lock()))
+        let transaction = Self::into_transaction(std::mem::take(&mut *self.lock()))?;
+        self.0.lease.grow_to(transaction.batch_bytes());
+        Some(transaction)
     }
 
     fn into_transaction(state: TransactionState) -> Option<Transaction> {

@@ -35,6 +35,8 @@ pub struct ObjectExtract<'a> {
     split_rows: BTreeSet<Bytes>,
     /// Set if the backup was taken during the switch of a staged restore. The extract is then the new object.
     switch_phase: Option<RestorePhase>,
+    /// The rows that a committed patch has yet to replace.
+    patched_rows: BTreeSet<Bytes>,
     has_data: bool,
 }
 
@@ -58,6 +60,7 @@ impl<'a> ObjectExtract<'a> {
             split_values: BTreeMap::new(),
             split_rows: BTreeSet::new(),
             switch_phase: None,
+            patched_rows: BTreeSet::new(),
             has_data: false,
         };
         let (erasure_marker, mut is_erased, mut has_records) = (erasure_marker_row(key), false, false);
@@ -86,6 +89,9 @@ impl<'a> ObjectExtract<'a> {
         {
             let prefix = parts::part_prefix(parts::id_in_manifest(value)?);
             self.add_split_value(prefix, target, parts::size_in_manifest(value)?);
+        } else if self.switch_phase == Some(RestorePhase::PatchingDatabase) {
+            self.patched_rows
+                .extend(self.staging_area.parse_row(row).map(|row| Bytes::copy_from_slice(&row)));
         } else if self.switch_phase.is_some()
             && self.staging_area.parse_row(row).is_some()
             && let StagedValue::Chunked { chunk_prefix, bytes } = self.staging_area.decode(value)?
@@ -179,6 +185,7 @@ impl<'a> ObjectExtract<'a> {
         if let Some(row) = self.staging_area.parse_row(row) {
             let is_pending = match RowKind::from_row(&row)? {
                 RowKind::Reply => has_old_shared_rows,
+                _ if phase == RestorePhase::PatchingDatabase => !value.is_empty(),
                 kind => kind != RowKind::MessageNumber,
             };
             return is_pending.then_some((row, true));
@@ -187,6 +194,7 @@ impl<'a> ObjectExtract<'a> {
         let is_new = match phase {
             ClearingDatabase => !row.starts_with(&sql_pages::key_space().key(b"")),
             InstallingDatabase => true,
+            RestorePhase::PatchingDatabase => !self.patched_rows.contains(&row),
             _ if is_shared_row(&row) => !has_old_shared_rows,
             _ => phase == InstallingValues,
         };

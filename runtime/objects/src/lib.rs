@@ -19,6 +19,7 @@
 //! - [`extract`] with [`extract_reader`]: restoring one object from a backup; [`staged_restore`]: the same
 //!   for a large object; [`scope_migration`]: converting shard scope to object scope; [`in_flight`]: which
 //!   sent messages in a backup are already delivered; [`reshard`]: moving a backup's rows to other shards;
+//! - [`history`]: restore points; [`object_size`]: the size that an object's quota limits;
 //! - [`stored_keys`]: the keys that a new shard function must not move;
 //! - [`timer_scheduler`] with [`timer_scan`]: which timers a node runs next; [`channels`]: which channel it
 //!   delivers next; [`waits`]: why a timer or message has not run;
@@ -35,6 +36,7 @@ pub mod expiry_index;
 pub mod extract;
 pub mod extract_reader;
 pub mod feed;
+pub mod history;
 pub mod in_flight;
 pub mod inbox;
 pub mod key_layout;
@@ -42,6 +44,7 @@ pub mod limits;
 pub mod memory;
 pub mod messages;
 pub mod object;
+pub mod object_size;
 pub mod outbox;
 pub mod parts;
 pub mod queries;

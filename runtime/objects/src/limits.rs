@@ -32,6 +32,8 @@ pub struct WriteLimits {
     pub batch_bytes: u64,
     /// Maximum bytes of keys and values that the workload may store on one shard.
     pub state_bytes: u64,
+    /// Maximum [size](crate::object_size) of one object.
+    pub object_bytes: Option<u64>,
     /// Maximum size of one call's events, and of an ephemeral event.
     pub event_bytes: u32,
 }
@@ -51,6 +53,10 @@ pub enum Rejection {
     /// The workload's state quota on this shard was exceeded.
     #[error("the workload's state on this shard would exceed the state_bytes limit of {0}")]
     Quota(u64),
+    #[error(
+        "the object would exceed the object_bytes limit of {0}: delete some of its data, or raise the limit"
+    )]
+    ObjectQuota(u64),
 }
 
 /// The limits of a deploy that sets none.
@@ -64,6 +70,7 @@ impl Default for WriteLimits {
             batch_bytes: BATCH_BYTES_MAX,
             // Small enough to move to another node within seconds, along with the shard.
             state_bytes: 256 << 20,
+            object_bytes: None,
             // Enough for a pasted image, or for a large document as one update.
             event_bytes: 4 << 20,
         }
@@ -80,6 +87,7 @@ impl WriteLimits {
             changes: workload_limits.changes.unwrap_or(default.changes),
             batch_bytes: workload_limits.batch_bytes.unwrap_or(default.batch_bytes),
             state_bytes: workload_limits.state_bytes.unwrap_or(default.state_bytes),
+            object_bytes: workload_limits.object_bytes,
             event_bytes: workload_limits.event_bytes.unwrap_or(default.event_bytes),
         }
     }
@@ -89,6 +97,13 @@ impl WriteLimits {
     pub(crate) fn batch_bytes_with_keys(&self) -> u64 {
         let keys = 2 * (u64::from(KEY_BYTES_MAX) + BUCKET_NAME_BYTES_MAX as u64 + 2);
         self.batch_bytes + if self.batch_bytes == BATCH_BYTES_MAX { keys } else { 0 }
+    }
+
+    pub(crate) fn batch_too_large(&self, bytes: u64) -> Rejection {
+        Rejection::TooLarge(format!(
+            "this call's changes total {bytes} bytes; batch_bytes allows {}: split the work into several calls",
+            self.batch_bytes
+        ))
     }
 
     pub(crate) fn check_sizes(&self, key: &[u8], value: &[u8]) -> Result<(), Rejection> {

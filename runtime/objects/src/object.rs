@@ -192,6 +192,10 @@ impl StateView for ObjectState {
         self.reserved_by_all.fetch_add(bytes.wrapping_sub(old_bytes), Ordering::AcqRel) - old_bytes
     }
 
+    fn own_bytes(&self) -> Result<u64, StateError> {
+        self.workload.object_bytes(object_of(&self.prefix).unwrap_or_default())
+    }
+
     fn is_object(&self) -> bool {
         true
     }

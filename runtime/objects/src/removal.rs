@@ -7,6 +7,7 @@ use bytes::Bytes;
 use crate::inbox::InboxUpdate;
 use crate::messages::PENDING;
 use crate::rows::next_key;
+use crate::scan::ScanMode;
 use crate::state::{StateError, StateView, Write};
 
 /// Maximum rows removed per step. A replica applies a whole batch before the next call's.
@@ -23,13 +24,31 @@ pub(crate) fn next_step(
     ranges: &[Range<Bytes>],
     cursor: &mut Bytes,
 ) -> Result<Option<InboxUpdate>, StateError> {
+    step(ScanMode::Keys, view, ranges, cursor)
+}
+
+/// Like [`next_step`], but counts large values in full, because [history](crate::history) may copy them.
+pub(crate) fn next_recorded_step(
+    view: &dyn StateView,
+    ranges: &[Range<Bytes>],
+    cursor: &mut Bytes,
+) -> Result<Option<InboxUpdate>, StateError> {
+    step(ScanMode::Forward, view, ranges, cursor)
+}
+
+fn step(
+    mode: ScanMode,
+    view: &dyn StateView,
+    ranges: &[Range<Bytes>],
+    cursor: &mut Bytes,
+) -> Result<Option<InboxUpdate>, StateError> {
     for range in ranges {
         let start = (&range.start).max(cursor);
         if *start >= range.end {
             continue;
         }
         let (mut writes, mut key_bytes) = (Vec::new(), 0);
-        for (key, _) in view.scan_keys(start, Some(&range.end), STEP_ROWS_MAX, READ_BYTES_MAX)? {
+        for (key, _) in mode.read(view, start, Some(&range.end), STEP_ROWS_MAX, READ_BYTES_MAX)? {
             key_bytes += key.len();
             writes.push(Write { key, value: None });
             if key_bytes >= KEY_BYTES_MAX {

@@ -113,11 +113,13 @@ pub(crate) enum AuxiliaryKind {
     FeedEvents = 8,
     Socket = 9,
     StagedRestore = 10,
+    HistoryHead = 11,
+    HistoryPoint = 12,
 }
 
 impl AuxiliaryKind {
     /// All kinds, ordered by discriminant.
-    pub(crate) const ALL: [AuxiliaryKind; 11] = [
+    pub(crate) const ALL: [AuxiliaryKind; 13] = [
         AuxiliaryKind::Ttl,
         AuxiliaryKind::TtlIndex,
         AuxiliaryKind::Part,
@@ -129,6 +131,8 @@ impl AuxiliaryKind {
         AuxiliaryKind::FeedEvents,
         AuxiliaryKind::Socket,
         AuxiliaryKind::StagedRestore,
+        AuxiliaryKind::HistoryHead,
+        AuxiliaryKind::HistoryPoint,
     ];
 
     /// Returns a row's kind, or `None` if it is not auxiliary or was introduced by a newer build.
@@ -167,6 +171,13 @@ pub const STAGED_END: [u8; 2] = [STAGED[0], STAGED[1] + 1];
 /// The format level that introduced staged restores.
 pub const STAGED_SINCE: u32 = 10;
 
+/// The prefix of the coverage row and the heads of [history](crate::history).
+pub const HISTORY_HEADS: [u8; 2] = AuxiliaryKind::HistoryHead.prefix();
+/// The prefix of restore points and their images.
+pub(crate) const HISTORY_POINTS: [u8; 2] = AuxiliaryKind::HistoryPoint.prefix();
+/// The format level that introduced history.
+const HISTORY_SINCE: u32 = 11;
+
 /// Returns the lowest format level that handles a row correctly, or `None` for a row from a newer build.
 pub fn level(row: &[u8]) -> Option<u32> {
     match row.first_chunk() {
@@ -174,6 +185,7 @@ pub fn level(row: &[u8]) -> Option<u32> {
         Some(&ERASED) => Some(ERASED_SINCE),
         Some(&(HEADS | EVENTS | WATCHED)) => Some(LIVE_SINCE),
         Some(&STAGED) => Some(STAGED_SINCE),
+        Some(&(HISTORY_HEADS | HISTORY_POINTS)) => Some(HISTORY_SINCE),
         _ => RowKind::from_row(row).map(RowKind::level),
     }
 }

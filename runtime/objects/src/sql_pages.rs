@@ -19,8 +19,8 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::call::ImportResult;
-use crate::key_layout::KeySpace;
-use crate::limits::Rejection;
+use crate::key_layout::{KeySpace, split_bucket_and_key};
+use crate::limits::{BATCH_BYTES_MAX, Rejection};
 use crate::object;
 use crate::parts::UNSPLIT_BYTES_MAX;
 use crate::state::StateError;
@@ -34,6 +34,11 @@ pub const PAGE_BYTES: usize = 4096;
 
 const FILE_HEADER_BYTES: usize = 100;
 const PAGE_KEY_BYTES: usize = 8;
+/// The offset of the number of free pages in the file header.
+const FREE_PAGES_OFFSET: usize = 36;
+/// The limit on buffered pages, as a multiple of the highest `batch_bytes`. A statement may still free pages
+/// that it has written.
+const PENDING_FACTOR: u64 = 2;
 /// The unit in which gaps are searched.
 const WORD_BYTES: usize = 8;
 
@@ -56,7 +61,9 @@ pub struct PageFile {
     head: Head,
     /// The rows that differ from those in the transaction. `None` is a page of zeros.
     pending: BTreeMap<u32, Option<Bytes>>,
-    pages_max: usize,
+    pending_bytes: u64,
+    /// Whether the next flush may exceed the quotas. It never applies to a new database.
+    pub is_quota_exempt: bool,
 }
 
 impl Head {
@@ -77,6 +84,13 @@ impl Head {
         self.file_header.copy_from_slice(&body[..FILE_HEADER_BYTES]);
         body[..FILE_HEADER_BYTES].fill(0);
         encode_page(&body)
+    }
+
+    /// Returns the size of the pages that are not free.
+    pub fn used_bytes(&self) -> u64 {
+        let free_pages =
+            u32::from_be_bytes(std::array::from_fn(|index| self.file_header[FREE_PAGES_OFFSET + index]));
+        u64::from(self.page_count.saturating_sub(free_pages)) * PAGE_BYTES as u64
     }
 
     pub fn decode(row: &[u8]) -> Result<Head, StateError> {
@@ -100,6 +114,12 @@ impl Head {
 /// Returns the key space of [`BUCKET`].
 pub fn key_space() -> KeySpace {
     KeySpace::bucket(BUCKET).expect("the name is short")
+}
+
+/// Returns the key within [`BUCKET`] if a row of an object belongs to its database.
+pub fn key_in_bucket(row: &[u8]) -> Option<&[u8]> {
+    let (bucket, key) = split_bucket_and_key(row)?;
+    (bucket? == BUCKET.as_bytes()).then_some(key)
 }
 
 /// Returns the range of an object's database in the workload's state.
@@ -154,19 +174,19 @@ fn encode_page(page: &Page) -> Option<Bytes> {
     (gap.len() < PAGE_BYTES).then(|| [&offset, &page[..gap.start], &page[gap.end..]].concat().into())
 }
 
-/// Returns the number of pages that one call may change.
+/// Returns the number of pages that one log entry can change. More need a [patch](crate::staged_restore::patch).
 ///
 /// Large calls store their values as [parts](crate::parts), but each page still has rows in the call's own
 /// log entry. The worst case is a short page that replaces a split one: its key, a value as long as the key
 /// plus 64 bytes, the key of the old manifest, and 40 bytes of headers and markers.
-pub fn pages_per_call_max(object_key: &str) -> usize {
+pub(crate) fn pages_per_entry_max(object_key: &str) -> usize {
     let row_key_bytes = (object_key.len() + 2) + (BUCKET.len() + 2) + PAGE_KEY_BYTES;
     UNSPLIT_BYTES_MAX / (3 * row_key_bytes + 104)
 }
 
 impl PageFile {
     /// Opens the file of the call's object.
-    pub fn open(transaction: &Transaction, object_key: &str) -> ImportResult<PageFile> {
+    pub fn open(transaction: &Transaction) -> ImportResult<PageFile> {
         if !transaction.view.is_object() {
             let message = "SQL requires object scope, but this workload uses shard scope: set \
                            `state_scope = \"object\"` in shardloom.toml, or deploy with `--state-scope object`";
@@ -175,9 +195,14 @@ impl PageFile {
         let space = key_space();
         let stored = transaction.get(&space, HEAD_KEY)?.map(|row| Head::decode(&row)).transpose()?;
         let head = stored.clone().unwrap_or(Head::EMPTY);
-        let pages_max =
-            if transaction.is_logged { pages_per_call_max(object_key) } else { u32::MAX as usize };
-        Ok(Ok(PageFile { space, stored, head, pending: BTreeMap::new(), pages_max }))
+        Ok(Ok(PageFile {
+            space,
+            stored,
+            head,
+            pending: BTreeMap::new(),
+            pending_bytes: 0,
+            is_quota_exempt: false,
+        }))
     }
 
     /// Returns the stamp that identifies the contents, or `None` if there is no file or it has buffered
@@ -202,13 +227,39 @@ impl PageFile {
         decode_into(&self.head, number, row.as_deref(), page)
     }
 
-    /// Buffers a page, and extends the file to include it. After a rejection, the file must be dropped.
+    pub fn pending_bytes(&self) -> u64 {
+        self.pending_bytes
+    }
+
+    /// Returns whether [`PageFile::read_stored`] returns the page's current contents.
+    pub fn is_stored(&self, number: u32) -> bool {
+        number > 1 && !self.pending.contains_key(&number)
+    }
+
+    /// Reads a page as of the last flush.
+    pub fn read_stored(
+        &self,
+        transaction: &Transaction,
+        number: u32,
+        page: &mut Page,
+    ) -> Result<(), StateError> {
+        decode_into(&self.head, number, self.stored_row(transaction, number)?.as_deref(), page)
+    }
+
+    /// Drops the buffered writes.
+    pub fn discard(&mut self) {
+        self.head = self.stored.clone().unwrap_or(Head::EMPTY);
+        self.pending.clear();
+        self.pending_bytes = 0;
+    }
+
+    /// Buffers a page, and extends the file to include it. After a rejection, the writes must be discarded.
     pub fn write(&mut self, transaction: &Transaction, number: u32, page: &Page) -> ImportResult<()> {
         let row = self.head.add_page(number, page);
         self.buffer(transaction, number, row)
     }
 
-    /// Shortens the file. After a rejection, the file must be dropped.
+    /// Shortens the file. After a rejection, the writes must be discarded.
     pub fn truncate(&mut self, transaction: &Transaction, page_count: u32) -> ImportResult<()> {
         while self.head.page_count > page_count {
             if let Err(rejection) = self.write(transaction, self.head.page_count, &[0; PAGE_BYTES])? {
@@ -220,7 +271,7 @@ impl PageFile {
     }
 
     /// Moves all buffered writes into the transaction, or none of them. `stamp` must never have been used.
-    /// After a rejection, the file must be dropped.
+    /// After a rejection, the writes must be discarded.
     pub fn flush(&mut self, transaction: &mut Transaction, stamp: u128) -> ImportResult<()> {
         if !self.has_changes() {
             return Ok(Ok(()));
@@ -228,18 +279,13 @@ impl PageFile {
         let head = Head { stamp, ..self.head.clone() };
         let pages = self.pending.iter().map(|(number, row)| (page_key(*number).to_vec(), row.clone()));
         let mut rows: Vec<_> = pages.chain([(HEAD_KEY.to_vec(), Some(head.encode()))]).collect();
-        // Removals go first, because they make room in the quota.
+        // Removals go first, because they reduce the size of the batch.
         rows.sort_by_key(|(_, row)| row.is_some());
-        let is_new = |key: &[u8]| transaction.stamp(&self.space, key) == 0;
-        let row_count = transaction.page_rows() + rows.iter().filter(|(key, _)| is_new(key)).count();
-        // One of the rows is the head.
-        if row_count > self.pages_max + 1 {
-            return Ok(Err(self.too_many_pages()));
-        }
-        let result = transaction.set_pages(&self.space, rows)?;
+        let result =
+            transaction.set_pages(&self.space, rows, self.is_quota_exempt && self.stored.is_some())?;
         if result.is_ok() {
-            self.pending.clear();
-            (self.stored, self.head) = (Some(head.clone()), head);
+            self.stored = Some(head);
+            self.discard();
         }
         Ok(result)
     }
@@ -252,20 +298,16 @@ impl PageFile {
     }
 
     fn buffer(&mut self, transaction: &Transaction, number: u32, row: Option<Bytes>) -> ImportResult<()> {
+        let size = |row: &Option<Bytes>| (PAGE_KEY_BYTES + row.as_ref().map_or(0, Bytes::len)) as u64;
+        self.pending_bytes -= self.pending.remove(&number).as_ref().map_or(0, size);
         // A rollback writes the old pages again, and must leave nothing to commit.
         if row == self.stored_row(transaction, number)? {
-            self.pending.remove(&number);
-        } else {
-            self.pending.insert(number, row);
+            return Ok(Ok(()));
         }
-        Ok(if self.pending.len() > self.pages_max { Err(self.too_many_pages()) } else { Ok(()) })
-    }
-
-    fn too_many_pages(&self) -> Rejection {
-        Rejection::TooLarge(format!(
-            "this call changes more than {} pages of 4 KiB, which is the limit of SQL pages per call for this \
-             key: split the work into several calls",
-            self.pages_max
-        ))
+        self.pending_bytes += size(&row);
+        self.pending.insert(number, row);
+        let limits = transaction.limits;
+        let fits = self.pending_bytes <= PENDING_FACTOR * limits.batch_bytes.max(BATCH_BYTES_MAX);
+        Ok(if fits { Ok(()) } else { Err(limits.batch_too_large(self.pending_bytes)) })
     }
 }

@@ -9,6 +9,7 @@
 //! An internal timer ([`RESTORING`]) exists as long as the marker does. It runs the switch if no call comes,
 //! and discards the staging area if the client disappears. `staging_area` defines the rows.
 
+pub mod patch;
 mod quota;
 mod requests;
 pub(crate) mod staging_area;
@@ -23,6 +24,7 @@ use shardloom_sharding::protocol::rules::{AllRules, Rule, Rules};
 pub use self::quota::QuotaCheck;
 pub use self::requests::{RequestContext, RequestPlan, RestoreError, handle_request, handle_timeout};
 use self::staging_area::StagingArea;
+pub(crate) use self::steps::into_batches;
 pub use self::steps::{RestoreStep, next_step};
 use crate::rows::{STAGED, STAGED_END};
 use crate::state::{StateError, StateView, Write};
@@ -52,6 +54,8 @@ pub enum RestorePhase {
     ClearingDatabase,
     /// The staged pages are being moved into place.
     InstallingDatabase,
+    /// The pages of a call's [`patch`] are being applied.
+    PatchingDatabase,
 }
 
 impl RestorePhase {
@@ -85,6 +89,18 @@ pub struct RestoreMarker {
 }
 
 impl RestoreMarker {
+    fn new(id: u64, ttl_ms: u32) -> RestoreMarker {
+        RestoreMarker {
+            id,
+            phase: RestorePhase::Staging,
+            ttl_ms,
+            parts: 0,
+            metered_bytes: 0,
+            record_bytes: 0,
+            cursor: Bytes::new(),
+        }
+    }
+
     pub fn read(view: &dyn StateView, key: &str) -> Result<Option<RestoreMarker>, StateError> {
         view.get(&marker_row(key))?.map(|value| RestoreMarker::decode(&value)).transpose()
     }

@@ -53,6 +53,16 @@ pub trait StateView: Send + Sync {
         0
     }
 
+    /// Returns the [size](crate::object_size) of an object in a workload's state.
+    fn object_bytes(&self, key: &str) -> Result<u64, StateError> {
+        crate::object_size::measure(self, key)
+    }
+
+    /// Returns the size of the object whose state this is, or 0 for the state of a shard.
+    fn own_bytes(&self) -> Result<u64, StateError> {
+        Ok(0)
+    }
+
     /// Whether this is the state of one object rather than of a shard.
     fn is_object(&self) -> bool {
         false

@@ -10,11 +10,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use shardloom_sharding::ids::ShardId;
 
+use crate::history;
 use crate::key_layout::{KeySpace, OUTBOX, TIMERS};
 use crate::messages::{Channel, DEAD_LETTER, PENDING, RETAINED, SentMessage, decode};
 use crate::outbox::UNROUTABLE;
 use crate::replies;
-use crate::rows::{ERASED, HEADS, RowKind, WATCHED, next_key};
+use crate::rows::{ERASED, HEADS, HISTORY_HEADS, RowKind, WATCHED, next_key};
 use crate::state::{StateError, StateView};
 
 /// Rows and bytes per scan. A caller can stop between pages.
@@ -60,6 +61,7 @@ impl KeyScan {
         let keyed =
             prefixes.map(|prefix| (KeySource::RowKey { offset: prefix.len(), shard }, range_of(prefix)));
         let others = [
+            (KeySource::RowKey { offset: HISTORY_HEADS.len(), shard }, history::head_range()),
             (KeySource::Sender(shard), range_of(&[OUTBOX])),
             (KeySource::Record, range_of(&[RowKind::Reply as u8])),
         ];

@@ -8,9 +8,11 @@
 
 #[cfg(test)]
 mod model;
+mod quotas;
 #[cfg(test)]
 mod scan_model;
 
+use self::quotas::QuotaUsage;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
@@ -21,7 +23,8 @@ use shardloom_protocol::live::FeedEntry;
 use crate::expiry::ttl_row;
 use crate::key_layout::KeySpace;
 use crate::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Rejection, WriteLimits};
-use crate::parts::PART_BYTES;
+use crate::sql_pages::HEAD_KEY;
+
 use crate::rows::{EVENTS, next_key};
 use crate::scan::{PageBuilder, ScanMode, ScanPage};
 use crate::sockets::NewSocket;
@@ -42,8 +45,7 @@ pub struct Transaction {
     set_bytes: u64,
     /// The part of `batch_bytes` that must fit in one log entry: keys, timers and messages.
     entry_bytes: u64,
-    /// The quota reserved by this call.
-    reserved_bytes: u64,
+    quota: QuotaUsage,
     /// Writes and removals so far, including repeated ones.
     writes: u64,
     /// The number of messages sent.
@@ -78,8 +80,10 @@ enum ChangeKind {
     Value,
     /// A timer or a message, which must be a single row.
     SingleRow,
-    /// A row of the SQL database, which may be split. Pages have their own limit instead of `changes`.
+    /// A row of the SQL database, which may be split. Pages do not count towards `changes`.
     Page,
+    /// The head of the SQL database. It follows its pages, and the quotas are checked only then.
+    Head { is_quota_exempt: bool },
 }
 
 impl Transaction {
@@ -93,7 +97,7 @@ impl Transaction {
             batch_bytes: 0,
             set_bytes: 0,
             entry_bytes: 0,
-            reserved_bytes: 0,
+            quota: QuotaUsage::default(),
             writes: 0,
             sent: 0,
             entries: Vec::new(),
@@ -201,32 +205,33 @@ impl Transaction {
         self.replace(space, key, Some(Bytes::from(value)), ChangeKind::SingleRow)
     }
 
-    pub(crate) fn page_rows(&self) -> usize {
-        self.page_rows
+    /// Returns the size of the changes, which `batch_bytes` limits.
+    pub fn batch_bytes(&self) -> u64 {
+        self.batch_bytes
     }
 
-    /// Sets or removes rows of the SQL database. If one is rejected, none of them changes.
+    /// Sets or removes rows of the SQL database, ending with its head. If one is rejected, none of them changes.
     pub(crate) fn set_pages(
         &mut self,
         space: &KeySpace,
         rows: Vec<(Vec<u8>, Option<Bytes>)>,
+        is_quota_exempt: bool,
     ) -> Result<Result<(), Rejection>, StateError> {
-        let totals =
-            (self.batch_bytes, self.set_bytes, self.entry_bytes, self.reserved_bytes, self.page_rows);
+        let totals = (self.batch_bytes, self.set_bytes, self.page_rows);
         let mut undo_log = Vec::with_capacity(rows.len());
         for (key, value) in rows {
             let row = space.key(&key);
             undo_log.push((self.changes.get(&row).cloned(), row));
-            let Err(rejection) = self.replace(space, &key, value, ChangeKind::Page)? else { continue };
+            let kind = if key == HEAD_KEY { ChangeKind::Head { is_quota_exempt } } else { ChangeKind::Page };
+            let Err(rejection) = self.replace(space, &key, value, kind)? else { continue };
             for (change, row) in undo_log {
                 match change {
                     Some(change) => self.changes.insert(row, change),
                     None => self.changes.remove(&row),
                 };
             }
-            (self.batch_bytes, self.set_bytes, self.entry_bytes, self.reserved_bytes, self.page_rows) =
-                totals;
-            self.view.reserve(self.reserved_bytes);
+            (self.batch_bytes, self.set_bytes, self.page_rows) = totals;
+
             return Ok(Err(rejection));
         }
         Ok(Ok(()))
@@ -261,7 +266,8 @@ impl Transaction {
         let key = space.key(key);
         let previous_change = self.changes.get(&key);
         let replaced_bytes = previous_change.and_then(|change| change.replaced_bytes);
-        let (is_new, is_page) = (previous_change.is_none(), kind == ChangeKind::Page);
+        let is_new = previous_change.is_none();
+        let is_page = matches!(kind, ChangeKind::Page | ChangeKind::Head { .. });
         if is_new && !is_page && self.changes.len() - self.page_rows >= self.limits.changes as usize {
             let message =
                 format!("this call changes too many rows; the `changes` limit is {}", self.limits.changes);
@@ -272,12 +278,11 @@ impl Transaction {
         let batch_bytes = self.batch_bytes - previous_change.map_or(0, |change| row_bytes(&change.value))
             + row_bytes(&value);
         if batch_bytes > self.limits.batch_bytes_with_keys() {
-            let max = self.limits.batch_bytes;
-            let message = format!("this call's changes total {batch_bytes} bytes; batch_bytes allows {max}");
-            return Ok(Err(Rejection::TooLarge(message)));
+            return Ok(Err(self.limits.batch_too_large(batch_bytes)));
         }
         let entry_bytes = |value: &Option<Bytes>, kind| match kind {
-            ChangeKind::Value | ChangeKind::Page => key.len() as u64,
+            ChangeKind::Value => key.len() as u64,
+            ChangeKind::Page | ChangeKind::Head { .. } => 0,
             ChangeKind::SingleRow => row_bytes(value),
         };
         let entry_bytes = self.entry_bytes
@@ -292,11 +297,8 @@ impl Transaction {
         }
         let set_bytes =
             self.set_bytes - previous_change.map_or(0, |change| set_bytes(&change.value)) + set_bytes(&value);
-        // Erasure must work on a full state, because it frees space.
-        let needs_quota =
-            value.is_some() && !(matches!(kind, ChangeKind::SingleRow) && *space == KeySpace::erased());
-        if needs_quota && !self.fits(&key, set_bytes)? {
-            return Ok(Err(Rejection::Quota(self.limits.state_bytes)));
+        if let Err(rejection) = self.charge_quotas(&key, value.as_deref(), kind, set_bytes)? {
+            return Ok(Err(rejection));
         }
         self.batch_bytes = batch_bytes;
         self.set_bytes = set_bytes;
@@ -306,49 +308,6 @@ impl Transaction {
         self.expires.remove(&key);
         self.changes.insert(key, PendingChange { value, stamp: self.writes, replaced_bytes, kind });
         Ok(Ok(()))
-    }
-
-    /// Whether the state is within its quota after a write of this many bytes, including `key`.
-    ///
-    /// Near the quota, the size of each replaced row is looked up once. A state that is over its quota,
-    /// because the quota was lowered, accepts writes that do not make it larger.
-    fn fits(&mut self, key: &Bytes, set_bytes: u64) -> Result<bool, StateError> {
-        // Reserving `set_bytes` overstates the growth of an overwrite. For a large write, do so only if that
-        // leaves room for any concurrent call.
-        let is_harmless = set_bytes <= PART_BYTES as u64
-            || set_bytes.saturating_add(self.limits.batch_bytes) <= self.available_quota(self.reserved_bytes);
-        if is_harmless && self.try_reserve(set_bytes) {
-            return Ok(true);
-        }
-        let mut replaced_bytes = match self.changes.get(key) {
-            Some(_) => 0,
-            None => row_bytes(&*self.view, key)?,
-        };
-        for (key, change) in &mut self.changes {
-            replaced_bytes += match change.replaced_bytes {
-                Some(bytes) => bytes,
-                None => *change.replaced_bytes.insert(row_bytes(&*self.view, key)?),
-            };
-        }
-        Ok(self.try_reserve(set_bytes.saturating_sub(replaced_bytes)))
-    }
-
-    /// Reserves `growth` bytes of the quota. If they do not fit, the previous reservation stays.
-    fn try_reserve(&mut self, growth: u64) -> bool {
-        let has_quota = growth <= self.available_quota(growth);
-        if has_quota {
-            self.reserved_bytes = growth;
-        } else {
-            self.view.reserve(self.reserved_bytes);
-        }
-        has_quota
-    }
-
-    /// Sets this call's reservation, and returns the quota that the state and other calls leave to it.
-    fn available_quota(&self, reservation: u64) -> u64 {
-        // The order matters: a concurrent call releases its reservation only after its bytes are written.
-        let reserved_by_others = self.view.reserve(reservation);
-        self.limits.state_bytes.saturating_sub(self.view.bytes()).saturating_sub(reserved_by_others)
     }
 
     /// Reads up to `rows_max` rows in `start..end`, in order, including the call's own writes.
@@ -440,11 +399,6 @@ impl Transaction {
 pub fn stage_entries(entries: &[FeedEntry]) -> Write {
     let entries = postcard::to_allocvec(entries).expect("feed entries are serializable");
     Write { key: Bytes::from_static(&EVENTS), value: Some(entries.into()) }
-}
-
-/// Returns the stored size of a key and its value.
-fn row_bytes(view: &dyn StateView, key: &Bytes) -> Result<u64, StateError> {
-    Ok(view.get(key)?.map_or(0, |value| (key.len() + value.len()) as u64))
 }
 
 impl fmt::Debug for Transaction {

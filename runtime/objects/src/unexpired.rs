@@ -103,6 +103,10 @@ impl StateView for UnexpiredView {
         self.scan_by(ScanMode::Keys, start, end, rows, bytes)
     }
 
+    fn object_bytes(&self, key: &str) -> Result<u64, StateError> {
+        self.inner.object_bytes(key)
+    }
+
     fn bytes(&self) -> u64 {
         self.inner.bytes()
     }

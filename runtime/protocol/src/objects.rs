@@ -5,6 +5,8 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::ShardId;
 
 use crate::call::Call;
+use crate::history::PastRequest;
+use crate::migrations::MigrateCommand;
 use crate::shard_file::StateRow;
 
 /// A request to list a workload's objects.
@@ -71,6 +73,9 @@ pub enum CommitMode {
     IfAbsent,
     /// Replaces only the SQL database, and fails unless it has this stamp.
     Database { stamp: u128 },
+    /// Replaces only the values, the database and the timers. Fails unless the object's history has this ID
+    /// and, without `force`, has space for the replaced state. Since format level 11.
+    Rewind { history: u64, force: bool },
 }
 
 /// A request to read an object's rows.
@@ -83,4 +88,35 @@ pub struct ObjectRowsRequest {
     pub shard: ShardId,
     /// The key within the object after which to start, in the order of the listing.
     pub after: Option<Vec<u8>>,
+}
+
+/// A request to list objects with their sizes. Since format level 11.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SizesRequest {
+    pub page: ObjectsRequest,
+    pub subject: SizeSubject,
+}
+
+/// The data that a [`SizesRequest`] lists and measures.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum SizeSubject {
+    State,
+    /// With a version, lists only the objects to which it has written.
+    History {
+        version: Option<u64>,
+    },
+}
+
+/// An operator's command for an object's owner. Its reply is encoded with postcard. Since format level 11.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ObjectCommand {
+    Migrate(Box<MigrateCommand>),
+    ListRestorePoints,
+    ReadPast(PastRequest),
+}
+
+impl ObjectCommand {
+    pub fn is_write(&self) -> bool {
+        matches!(self, ObjectCommand::Migrate(command) if command.commit)
+    }
 }

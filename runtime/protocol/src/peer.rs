@@ -26,7 +26,9 @@ use crate::messages::{
     BlockedMessages, DeliveryCall, ListedMessage, MessageAlert, MessageCall, MessagesRequest, SentStatus,
     SentStatusRequest,
 };
-use crate::objects::{ObjectEdit, ObjectRowsRequest, ObjectsRequest, RestoreCall};
+use crate::objects::{
+    ObjectCommand, ObjectEdit, ObjectRowsRequest, ObjectsRequest, RestoreCall, SizesRequest,
+};
 use crate::placement::{ComparisonReport, ComparisonRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
@@ -184,6 +186,12 @@ pub enum PeerRequest {
     AdminApi,
     /// Runs an admin's call, on the shard's owner. Gets a call's reply. Since format level 11.
     AdminCall(Call),
+    /// Runs an operator's command, on the shard's owner. Gets a call's reply. Since format level 11.
+    ObjectCommand(Box<(Call, ObjectCommand)>),
+    /// Like `Objects`, with a size for each. Since format level 11.
+    ObjectSizes(SizesRequest),
+    /// Lists the workloads whose history was recently cut short by a limit. Since format level 11.
+    HistoryLosses,
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -259,6 +267,8 @@ pub enum PeerReply {
     DamagedShards((NodeId, Vec<ShardId>)),
     ReadDatabase(Result<DatabasePart, TransferError>),
     ContentTag(Option<u64>),
+    ObjectSizes(Result<NodePage<(String, u64)>, String>),
+    HistoryLosses(Vec<String>),
 }
 
 /// The deployed workloads that one node cannot run, because it has not compiled one of their components.

@@ -74,6 +74,9 @@ pub struct WorkloadSpec {
     pub resident: bool,
     /// Methods whose calls abort the object's waiting call, and run before it.
     pub interrupting: BTreeSet<String>,
+    /// The retention of restore points, in seconds. It is the same for all versions. A deploy that omits it
+    /// keeps the current value, and 0 turns history off.
+    pub history_seconds: Option<u32>,
 }
 
 impl WorkloadSpec {
@@ -108,6 +111,7 @@ impl WorkloadSpec {
             origins,
             resident,
             interrupting,
+            history_seconds,
         } = self;
         let mut entries = Vec::new();
         entries
@@ -121,6 +125,10 @@ impl WorkloadSpec {
         entries.extend(DeploySetting::repeated("origin", origins));
         entries.extend(DeploySetting::single("resident", resident.then_some(&"")));
         entries.extend(DeploySetting::repeated("interrupting", interrupting));
+        entries.extend(DeploySetting::single(
+            "history",
+            history_seconds.map(|seconds| format!("{seconds}s")).as_ref(),
+        ));
         entries
     }
 
@@ -137,6 +145,9 @@ impl WorkloadSpec {
             ("host", host) => drop(self.hosts.insert(host.parse()?)),
             ("host-only", target) => drop(self.host_only.insert(target.to_owned())),
             ("origin", origin) => drop(self.origins.insert(origin.parse()?)),
+            ("history", seconds) => self.history_seconds = Some(seconds.trim_end_matches('s').parse()?),
+            ("object-bytes", bytes) => self.limits.object_bytes = Some(bytes.parse()?),
+            ("history-bytes", bytes) => self.limits.history_bytes = Some(bytes.parse()?),
             ("resident", "") => self.resident = true,
             ("interrupting", method) => drop(self.interrupting.insert(method.to_owned())),
             _ => self.grants.push(entry.parse()?),
@@ -300,6 +311,12 @@ pub struct WorkloadLimits {
     /// Maximum number of feeds and WebSockets on one node.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub subscribers: Option<u32>,
+    /// Maximum size of one object.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub object_bytes: Option<u64>,
+    /// Maximum size of the workload's history on one shard.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub history_bytes: Option<u64>,
 }
 
 impl WorkloadLimits {
@@ -318,6 +335,8 @@ impl WorkloadLimits {
             state_bytes: self.state_bytes.or(other.state_bytes),
             event_bytes: self.event_bytes.or(other.event_bytes),
             subscribers: self.subscribers.or(other.subscribers),
+            object_bytes: self.object_bytes.or(other.object_bytes),
+            history_bytes: self.history_bytes.or(other.history_bytes),
         }
     }
 }

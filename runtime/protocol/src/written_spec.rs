@@ -26,12 +26,23 @@ struct FrozenSpec {
 pub(crate) fn serialize<S: Serializer>(spec: &WorkloadSpec, serializer: S) -> Result<S::Ok, S::Error> {
     let WorkloadSpec { component, shard_function, config, limits, http, grants, .. } = spec.clone();
     let settings = spec.settings();
-    let later_limits = [("event-bytes", limits.event_bytes), ("subscribers", limits.subscribers)];
+    let later_limits = [
+        ("event-bytes", limits.event_bytes.map(u64::from)),
+        ("subscribers", limits.subscribers.map(u64::from)),
+        ("object-bytes", limits.object_bytes),
+        ("history-bytes", limits.history_bytes),
+    ];
     let later_limits =
         later_limits.into_iter().filter_map(|(name, value)| Some(format!("{name}:{}", value?)));
     let grants = grants.iter().map(Grant::to_string).chain(settings.iter().map(DeploySetting::encode));
     let grants = grants.chain(later_limits).collect();
-    let limits = WorkloadLimits { event_bytes: None, subscribers: None, ..limits };
+    let limits = WorkloadLimits {
+        event_bytes: None,
+        subscribers: None,
+        object_bytes: None,
+        history_bytes: None,
+        ..limits
+    };
     FrozenSpec { component, shard_function, config, limits, http, grants }.serialize(serializer)
 }
 
@@ -83,6 +94,10 @@ struct FrozenLimits {
     event_bytes: Option<u32>,
     #[serde(skip)]
     subscribers: Option<u32>,
+    #[serde(skip)]
+    object_bytes: Option<u64>,
+    #[serde(skip)]
+    history_bytes: Option<u64>,
 }
 
 impl Serialize for WorkloadLimits {

@@ -17,6 +17,9 @@ pub(super) const TESTS: &[&str] = &[
     "fences::no_write_commits_after_a_fence",
     "procedures::data::change_the_shard_function",
     "procedures::data::salvage_a_node",
+    // A bad version's writes can be undone, and a dry run changes nothing.
+    "sql_runtime::history::bad_version_is_repaired_or_rewound",
+    "sql_runtime::tenants::dry_run_names_the_failures_and_rollout_completes",
     // A rolling upgrade fails no call and loses no state.
     "upgrades::rolling_upgrade_fails_no_call",
     "upgrades::stored_state::survives_rolling_upgrade",

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, bail, ensure};
 use serde::Serialize;
+use shardloom_api::calendar::format_utc;
 
 use super::blob;
 use super::client::Bucket;
@@ -26,6 +27,7 @@ pub struct BackupSummary {
     pub url: String,
     pub cluster_id: String,
     pub started_at_unix_s: u64,
+    pub finished_at_unix_ms: Option<u64>,
     pub shards: u32,
     pub missing_shards: Vec<u32>,
     pub rows: u64,
@@ -80,6 +82,7 @@ fn summarize(bucket: &Bucket, id: BackupId, index: &BackupIndex) -> BackupSummar
         url: bucket.url.with_backup(Some(id)).to_string(),
         cluster_id: manifest.cluster.clone(),
         started_at_unix_s: manifest.begun_at_unix_s,
+        finished_at_unix_ms: manifest.finished_at_unix_ms,
         shards: manifest.shard_count,
         missing_shards: manifest.missing_shards.clone(),
         rows: manifest.rows(),
@@ -102,7 +105,46 @@ pub fn newest_per_cluster(bucket: &Bucket) -> anyhow::Result<Vec<BackupId>> {
 /// `own_cluster` qualify.
 pub fn select(bucket: &Bucket, own_cluster: Option<&str>) -> anyhow::Result<BackupId> {
     let entries = read(bucket)?;
-    let newest = newest_entries(bucket, &entries)?;
+    let selected = select_newest(bucket, &entries, own_cluster)?;
+    check_none_unreadable_after(&entries, selected)?;
+    Ok(selected.id)
+}
+
+/// Like [`select`], among the backups that finished by `unix_ms`.
+pub fn select_before(bucket: &Bucket, own_cluster: Option<&str>, unix_ms: u64) -> anyhow::Result<BackupId> {
+    let mut entries = read(bucket)?;
+    let newest = select_newest(bucket, &entries, own_cluster)?;
+    let cluster =
+        entries.iter().find(|entry| entry.dated == newest).and_then(CatalogEntry::cluster).map(str::to_owned);
+    entries.retain(|entry| {
+        entry.summary.is_none() || entry.cluster() == cluster.as_deref() && !entry.is_partial()
+    });
+    let finish = |entry: &CatalogEntry| entry.summary.as_ref()?.finished_at_unix_ms;
+    let Some(index) = entries.iter().rposition(|entry| finish(entry).is_some_and(|time| time <= unix_ms))
+    else {
+        let oldest = entries
+            .iter()
+            .filter_map(finish)
+            .min()
+            .map(|time| format!("; the oldest available time is {}", format_utc(time)));
+        bail!(
+            "no backup under {} is known to have finished by {}{}. Name one from `shardloom backups list`",
+            bucket.url,
+            format_utc(unix_ms),
+            oldest.unwrap_or_default()
+        );
+    };
+    entries.truncate(index + 2);
+    check_none_unreadable_after(&entries, entries[index].dated)?;
+    Ok(entries[index].id())
+}
+
+fn select_newest(
+    bucket: &Bucket,
+    entries: &[CatalogEntry],
+    own_cluster: Option<&str>,
+) -> anyhow::Result<DatedId> {
+    let newest = newest_entries(bucket, entries)?;
     let clusters = || entries.iter().filter_map(CatalogEntry::cluster);
     let only_cluster = clusters().next().filter(|first| clusters().all(|cluster| cluster == *first));
     let Some(selected) = only_cluster.or(own_cluster).and_then(|cluster| newest.get(cluster)) else {
@@ -115,8 +157,7 @@ pub fn select(bucket: &Bucket, own_cluster: Option<&str>) -> anyhow::Result<Back
             newest.iter().map(describe).collect::<String>()
         );
     };
-    check_none_unreadable_after(&entries, *selected)?;
-    Ok(selected.id)
+    Ok(*selected)
 }
 
 /// Returns at least one entry.

@@ -40,6 +40,25 @@ pub fn total_bytes(index: &BackupIndex) -> u64 {
     index.required_blobs().iter().map(|blob| blob.bytes).sum()
 }
 
+/// Downloads one component, if the backup has it.
+pub fn component(bucket: &Bucket, index: &BackupIndex, digest: Digest) -> anyhow::Result<Option<Bytes>> {
+    index
+        .components
+        .iter()
+        .find(|blob| blob.sha256 == digest)
+        .map(|blob| blob.decode(&blob.download(bucket)?))
+        .transpose()
+}
+
+/// Reduces an index to one shard, and the messages that the other shards had in flight.
+pub fn narrow(index: &mut BackupIndex, shard: u32) {
+    index.components.clear();
+    for (_, layout) in (0..).zip(&mut index.shards).filter(|(number, _)| *number != shard) {
+        layout.segments.clear();
+        layout.is_omitted = true;
+    }
+}
+
 pub struct DownloadedBackup {
     shards: Vec<ShardLayout>,
     components: Vec<Blob>,
@@ -92,6 +111,9 @@ impl BackupFiles for DownloadedBackup {
                 count += 1;
             }
         };
+        if layout.is_omitted {
+            return emit_messages(u64::MAX, sink).map(drop);
+        }
         let mut offset = 0;
         for segment in &layout.segments {
             for row in segments::read(segment, |blob| self.read(blob))? {

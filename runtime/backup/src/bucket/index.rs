@@ -38,6 +38,9 @@ pub(super) struct ShardLayout {
     pub(super) marks: Option<Blob>,
     /// The outgoing messages that were in flight. `None` if the shard had no outgoing messages at all.
     pub(super) messages: Option<Vec<Blob>>,
+    /// Whether a reader has dropped `segments`, to avoid downloading them.
+    #[serde(skip)]
+    pub(super) is_omitted: bool,
 }
 
 /// Consecutive rows of a shard.

@@ -247,7 +247,7 @@ impl<'a> BucketUpload<'a> {
         })?;
         messages.flush(&self.scratch)?;
         let marks = (!marks.is_empty()).then(|| self.blobs.store(&encode_rows(&marks)?)).transpose()?;
-        let layout = ShardLayout { segments: segments.finish()?, marks, messages: None };
+        let layout = ShardLayout { is_omitted: false, segments: segments.finish()?, marks, messages: None };
         let file = FileEntry { file: BackupDir::shard_file(shard), bytes, sha256: layout.digest()? };
         let mut attempt = self.attempt.lock();
         attempt.shards.insert(shard, layout);

@@ -27,7 +27,7 @@ impl Connection {
         engine: &SqlEngine,
         scope: &CallScope<'_>,
     ) -> SqlResult<Box<Connection>> {
-        let file = match scope.transaction.with(|transaction| PageFile::open(transaction, scope.key))?? {
+        let file = match scope.transaction.with(|transaction| PageFile::open(transaction))?? {
             Ok(file) => file,
             Err(rejection) => return Ok(Err(SqlError::from_rejection(&rejection))),
         };
@@ -39,9 +39,8 @@ impl Connection {
         let (stamp, state) = (file.stamp(), connection.state());
         let cached_stamp = replace(connection.sandbox.file(), file).stamp();
         if stamp.is_none() || stamp != cached_stamp || state.is_in_transaction() || state.is_customized() {
-            connection.next_options |= REOPEN;
+            connection.reopen();
             connection.is_migrated = false;
-            connection.sandbox.connection = ConnectionState::default();
         }
         connection.next_options |= NEW_CALL;
         connection.is_attached = true;
@@ -63,6 +62,12 @@ impl Connection {
         scope: &CallScope<'_>,
     ) -> SqlResult<ResultSet> {
         self.sandbox.run(statement, options | take(&mut self.next_options), scope).await
+    }
+
+    /// Makes the next statement start without temporary objects and changed settings.
+    pub(super) fn reopen(&mut self) {
+        self.next_options |= REOPEN;
+        self.sandbox.connection = ConnectionState::default();
     }
 
     /// Makes the next statement behave like the call's first.

@@ -5,16 +5,16 @@
 //! 1. A connection is reused only if it has no state of its own, and its cache is of the file that the call
 //!    sees. `Connection::attach` decides that.
 //! 2. Pages reach the call's transaction only between SQL transactions, and all at once. If SQLite may have
-//!    left the file half-written, the connection and its buffered pages are dropped. `Database::execute` does
+//!    left the file half-written, its cache and the buffered pages are dropped. `Database::execute` does
 //!    both.
 
 use std::mem::replace;
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
-use super::error::ERROR;
+use super::error::{ERROR, FULL};
 use super::migrations::MigrationList;
-use super::sandbox::READ_ONLY;
+use super::sandbox::{DISCARD, DUMP, READ_ONLY};
 use super::{Migration, ResultSet, SqlEngine, SqlError, SqlResult, Statement};
 
 /// The largest sandbox that is retained after a call. A full page cache fits. WebAssembly memory cannot
@@ -25,13 +25,15 @@ const RETAINED_BYTES_MAX: u64 = 12 << 20;
 pub(crate) struct Database {
     engine: SqlEngine,
     migrations: MigrationList,
+    /// Whether statements are part of a dump.
+    pub(super) is_loading_dump: bool,
     /// Created by the first statement, and absent while one runs.
     connection: Option<Box<Connection>>,
 }
 
 impl Database {
     pub(crate) fn new(engine: SqlEngine) -> Database {
-        Database { engine, migrations: MigrationList::default(), connection: None }
+        Database { engine, migrations: MigrationList::default(), is_loading_dump: false, connection: None }
     }
 
     pub(crate) fn set_migrations(&mut self, migrations: Vec<Migration>) {
@@ -75,14 +77,27 @@ impl Database {
         }
         let result = match self.connect(scope).await? {
             Ok(mut connection) => {
-                let options = if scope.is_read_only { READ_ONLY } else { 0 };
+                let options = if scope.is_read_only {
+                    READ_ONLY
+                } else if self.is_loading_dump {
+                    DUMP
+                } else {
+                    0
+                };
                 let mut result = connection.run(statement, options, scope).await?;
-                if !result.as_ref().is_err_and(SqlError::is_storage_failure) {
-                    match connection.sandbox.flush()? {
-                        Ok(()) => self.connection = Some(connection),
-                        Err(error) => result = Err(error),
-                    }
+                let mut is_usable = !result.as_ref().is_err_and(SqlError::is_storage_failure);
+                if is_usable && let Err(error) = connection.sandbox.flush()? {
+                    is_usable = false;
+                    result = Err(error);
                 }
+                // The temporary tables and settings must last until the call ends.
+                if result.as_ref().is_err_and(|error| error.code == FULL)
+                    && connection.state().is_customized()
+                    && !scope.is_read_only
+                {
+                    is_usable = Box::pin(connection.run(Statement::default(), DISCARD, scope)).await?.is_ok();
+                }
+                self.connection = is_usable.then_some(connection);
                 result
             }
             Err(error) => Err(error),
@@ -112,6 +127,8 @@ impl Database {
                 return Ok(Err(error));
             }
             connection.is_migrated = true;
+            // Otherwise a full shard would block even the statements that free space.
+            connection.sandbox.exempt_from_quotas();
             return Ok(connection.sandbox.flush()?.map(|()| connection));
         }
         Ok(Ok(connection))

@@ -22,6 +22,12 @@ pub struct SqlEngine {
 }
 
 impl SqlEngine {
+    /// Returns an engine whose failed migrations delay no other call, and which always attempts them.
+    #[must_use]
+    pub fn without_backoff(&self) -> SqlEngine {
+        SqlEngine { migration_backoff: Arc::new(MigrationBackoff::disabled()), ..self.clone() }
+    }
+
     pub(crate) fn new(module: &Module, ticker: Arc<Ticker>, stack_bytes: u64) -> wasmtime::Result<SqlEngine> {
         let mut linker = Linker::new(module.engine());
         sandbox::link(&mut linker)?;

@@ -42,7 +42,7 @@ impl SqlError {
 
     pub(super) fn from_rejection(rejection: &Rejection) -> SqlError {
         let code = match rejection {
-            Rejection::TooLarge(_) | Rejection::Quota(_) => FULL,
+            Rejection::TooLarge(_) | Rejection::Quota(_) | Rejection::ObjectQuota(_) => FULL,
             Rejection::Invalid(_) | Rejection::NotGranted(_) => MISUSE,
         };
         SqlError::new(code, rejection.to_string())
@@ -57,8 +57,12 @@ impl SqlError {
     }
 
     /// Returns whether the statement wrote more than one call may, as opposed to exceeding the quota.
-    pub(super) fn exceeds_call_size(&self) -> bool {
-        self.code == FULL && !self.message.contains("state_bytes")
+    pub fn exceeds_call_size(&self) -> bool {
+        self.code == FULL && self.message.contains("batch_bytes")
+    }
+
+    pub fn is_out_of_memory(&self) -> bool {
+        self.code == NOMEM
     }
 
     /// Returns whether SQLite may have failed to undo the statement's page writes.

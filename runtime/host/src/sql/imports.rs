@@ -10,7 +10,7 @@ use shardloom_objects::transaction::Transaction;
 use super::call_scope::CallScope;
 use super::connection::Connection;
 use super::error::ERROR;
-use super::lexer::tokenize;
+use super::lexer::{quote_identifier, tokenize};
 use super::{SqlError, SqlResult, SqlValue, Statement};
 
 /// Bytes of SQLite's file header that are reserved, and that SQLite never reads. A mark there is invisible to
@@ -30,22 +30,22 @@ pub fn clear_import_mark(first_page: &mut Page) {
 
 /// Returns whether an operator's write must leave the mark: it may load a dump into a new database, or
 /// rebuild a marked one.
-pub fn needs_import_mark(transaction: &Transaction, key: &str) -> wasmtime::Result<bool> {
-    let (file, first_page) = read_first_page(transaction, key)?;
+pub fn needs_import_mark(transaction: &Transaction) -> wasmtime::Result<bool> {
+    let (file, first_page) = read_first_page(transaction)?;
     Ok(file.page_count() == 0 || first_page[MARK_RANGE] == *MARK)
 }
 
 /// Marks the object's database, if it has one.
-pub fn write_import_mark(transaction: &mut Transaction, key: &str) -> wasmtime::Result<()> {
-    let (mut file, mut first_page) = read_first_page(transaction, key)?;
+pub fn write_import_mark(transaction: &mut Transaction) -> wasmtime::Result<()> {
+    let (mut file, mut first_page) = read_first_page(transaction)?;
     let Some(stamp) = file.stamp().filter(|_| file.page_count() > 0) else { return Ok(()) };
     set_import_mark(&mut first_page);
     file.write(transaction, 1, &first_page)?.map_err(rejected)?;
     file.flush(transaction, !stamp)?.map_err(rejected)
 }
 
-fn read_first_page(transaction: &Transaction, key: &str) -> wasmtime::Result<(PageFile, Page)> {
-    let file = PageFile::open(transaction, key)?.map_err(rejected)?;
+fn read_first_page(transaction: &Transaction) -> wasmtime::Result<(PageFile, Page)> {
+    let file = PageFile::open(transaction)?.map_err(rejected)?;
     let mut page = [0; PAGE_BYTES];
     file.read(transaction, 1, &mut page)?;
     Ok((file, page))
@@ -80,7 +80,7 @@ pub(super) async fn check(
         if !changed.contains(&name) && !virtual_table.is_some_and(|name| changed.contains(name)) {
             continue;
         }
-        let probe = format!("SELECT 1 FROM \"{}\" LIMIT 1", table.replace('"', "\"\""));
+        let probe = format!("SELECT 1 FROM {} LIMIT 1", quote_identifier(&table));
         if !connection.run(Statement::new(&probe), 0, scope).await?.is_ok_and(|result| result.rows.is_empty())
         {
             let message = format!(

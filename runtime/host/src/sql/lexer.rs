@@ -25,6 +25,68 @@ pub fn with_line_feeds(sql: &str) -> String {
     output
 }
 
+/// Splits a script after each statement. The parts include all comments and whitespace.
+pub(super) fn statements(mut sql: &str) -> impl Iterator<Item = &str> {
+    iter::from_fn(move || {
+        let is_trigger = ["create trigger", "create temp trigger", "create temporary trigger"]
+            .iter()
+            .any(|start| starts_with(sql, start));
+        let mut previous = ["", ""];
+        let mut length = 0;
+        for lexeme in lexemes(sql) {
+            length += lexeme.len();
+            if lexeme == ";" && (!is_trigger || previous[0] == ";" && previous[1].eq_ignore_ascii_case("end"))
+            {
+                break;
+            }
+            if !is_blank(lexeme) {
+                previous = [previous[1], lexeme];
+            }
+        }
+        let (statement, rest) = sql.split_at(length);
+        sql = rest;
+        (length > 0).then_some(statement)
+    })
+}
+
+/// Returns the lexemes other than comments, whitespace and semicolons, without their outer quotes.
+pub(super) fn terms(sql: &str) -> impl Iterator<Item = &str> {
+    lexemes(sql)
+        .filter(|lexeme| !is_blank(lexeme) && *lexeme != ";")
+        .map(|lexeme| lexeme.trim_matches(['[', ']', '"', '\'', '`']))
+}
+
+/// Whether a statement starts with these terms, which are separated by spaces.
+pub(super) fn starts_with(sql: &str, start: &str) -> bool {
+    let mut terms = terms(sql);
+    start.split(' ').all(|word| terms.next().is_some_and(|term| term.eq_ignore_ascii_case(word)))
+}
+
+/// Returns the statement that starts on a line, without its strings and comments. Line numbers stay the same.
+pub fn unquoted_from_line(sql: &str, line: usize) -> String {
+    let sql = with_line_feeds(sql);
+    let mut output = String::new();
+    let mut current = 1;
+    for lexeme in lexemes(&sql) {
+        if lexeme == ";" && current >= line {
+            break;
+        }
+        if current >= line && !is_quoted(lexeme) && !is_blank(lexeme) {
+            output.push_str(lexeme);
+        }
+        output.extend(lexeme.matches('\n').inspect(|_| current += 1));
+    }
+    output
+}
+
+pub fn quote_identifier(name: &str) -> String {
+    format!("\"{}\"", name.replace('"', "\"\""))
+}
+
+fn is_blank(lexeme: &str) -> bool {
+    lexeme.trim_ascii().is_empty() || lexeme.starts_with("--") || lexeme.starts_with("/*")
+}
+
 fn lexemes(mut sql: &str) -> impl Iterator<Item = &str> {
     iter::from_fn(move || {
         let first = sql.chars().next()?;

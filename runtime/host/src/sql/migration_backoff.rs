@@ -20,7 +20,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(60);
 const FAILURES_MAX: usize = 4096;
 
 /// Recent failures, by a digest of the attempt's inputs.
-pub(super) struct MigrationBackoff(Cache<Digest, Failure>);
+pub(super) struct MigrationBackoff(Option<Cache<Digest, Failure>>);
 
 #[derive(Clone)]
 struct Failure {
@@ -30,21 +30,28 @@ struct Failure {
 
 impl MigrationBackoff {
     pub(super) fn new() -> MigrationBackoff {
-        MigrationBackoff(Cache::new(FAILURES_MAX))
+        MigrationBackoff(Some(Cache::new(FAILURES_MAX)))
+    }
+
+    pub(super) fn disabled() -> MigrationBackoff {
+        MigrationBackoff(None)
     }
 
     /// Returns the error of the last attempt, unless it is time for another.
     pub(super) fn check(&self, inputs: &Digest, now: Instant) -> Result<(), SqlError> {
         self.0
-            .get(inputs)
+            .as_ref()
+            .and_then(|failures| failures.get(inputs))
             .filter(|failure| now < failure.retry_at)
             .map_or(Ok(()), |failure| Err(failure.error))
     }
 
     pub(super) fn record(&self, inputs: Digest, error: &SqlError, duration: Duration, now: Instant) {
-        if duration >= ATTEMPT_TIME_MIN {
+        if duration >= ATTEMPT_TIME_MIN
+            && let Some(failures) = &self.0
+        {
             let retry_at = now + (duration * BACKOFF_FACTOR).min(BACKOFF_MAX);
-            self.0.insert(inputs, Failure { error: error.clone(), retry_at });
+            failures.insert(inputs, Failure { error: error.clone(), retry_at });
         }
     }
 }

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::migrations::MigrationScript;
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
@@ -11,11 +12,13 @@ use super::migration_backoff::MigrationBackoff;
 use super::sandbox::MIGRATION;
 use super::{Migration, SqlError, SqlResult, SqlValue, Statement, foreign_keys, imports, migration_text};
 
-const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORDER BY number";
+/// Reads the name and the hash of each migration that an object has applied.
+pub const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORDER BY number";
 const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \
                               (number INTEGER PRIMARY KEY, name TEXT NOT NULL, hash TEXT NOT NULL)";
 const RECORD: &str = "INSERT INTO _shardloom_migrations (name, hash) VALUES (?, ?)";
-const TOO_LARGE_ADVICE: &str = ". `shardloom sql --migrate` applies migrations that do not fit in a call";
+const TOO_LARGE_ADVICE: &str =
+    ". `shardloom migrate` or `shardloom sql --migrate` applies migrations that do not fit in a call";
 /// The time for which migrations must have run to be blamed for a timeout, or half of `deadline_ms` if that
 /// is less. Otherwise the handler has probably used the time, or the caller allowed little.
 const TIMEOUT_BLAME_TIME: Duration = Duration::from_millis(500);
@@ -29,6 +32,26 @@ pub fn mark_applied_script(count: u16) -> String {
          INSERT OR IGNORE INTO _shardloom_migrations SELECT n, 'marked as applied', '' FROM numbers \
          WHERE n <= {count}"
     )
+}
+
+/// Returns the index of the first migration that differs from an object's record, given the stored hashes.
+pub fn first_conflict(migrations: &[MigrationScript], hashes: &[String]) -> Option<usize> {
+    let list = MigrationList::new(migrations.iter().map(Migration::from).collect());
+    list.0.iter().zip(hashes).position(|(migration, hash)| !migration.matches(hash))
+}
+
+/// Returns the hashes that an object stores when it applies these migrations.
+pub fn migration_hashes(migrations: &[MigrationScript]) -> Vec<String> {
+    migrations
+        .iter()
+        .map(|migration| migration_text::hash(&migration_text::normalize(&migration.script)))
+        .collect()
+}
+
+impl From<&MigrationScript> for Migration {
+    fn from(migration: &MigrationScript) -> Migration {
+        Migration { name: migration.name.clone(), script: migration.script.clone() }
+    }
 }
 
 /// The migrations of an instance, oldest first.
@@ -89,10 +112,14 @@ impl MigrationList {
             if let Err(error) = backoff.check(&inputs, started_at) {
                 return Ok(Err(error));
             }
+            let was_customized = connection.state().is_customized();
             let mut attempt = Attempt { backoff, inputs, scope, started_at, current: first, error: None };
             if let Err(error) = attempt.run(missing, connection).await? {
                 attempt.error = Some(error.clone());
                 return Ok(Err(error));
+            }
+            if connection.state().is_customized() && !was_customized {
+                connection.reopen();
             }
         }
         connection.restart_call();
@@ -125,12 +152,13 @@ struct Attempt<'a> {
 impl<'a> Attempt<'a> {
     async fn run(&mut self, missing: &'a [HashedMigration], connection: &mut Connection) -> SqlResult<()> {
         let mut may_orphan_rows = false;
+        connection.sandbox.take_changes();
         for (index, migration) in missing.iter().enumerate() {
             self.current = migration;
             let mut result = migration.run(connection, &mut may_orphan_rows, self.scope).await?;
             // A later migration may repair the references of an earlier one.
             if result.is_ok() && may_orphan_rows && index + 1 == missing.len() {
-                let scripts = Vec::from_iter(missing.iter().map(|migration| &*migration.script)).join("\n");
+                let scripts = Vec::from_iter(missing.iter().map(|migration| &*migration.script)).join("\n;");
                 result = foreign_keys::check(&scripts, connection, self.scope).await?;
             }
             if let Err(error) = result {
@@ -166,12 +194,13 @@ impl Drop for Attempt<'_> {
 }
 
 impl HashedMigration {
+    fn matches(&self, hash: &str) -> bool {
+        hash == self.hash || hash.is_empty() || hash == migration_text::hash_before_transcoding(&self.script)
+    }
+
     fn check_unchanged(&self, number: usize, row: &[SqlValue]) -> Result<(), SqlError> {
         let applied = match row {
-            [_, SqlValue::Text(hash)] if *hash == self.hash || hash.is_empty() => return Ok(()),
-            [_, SqlValue::Text(hash)] if *hash == migration_text::hash_before_transcoding(&self.script) => {
-                return Ok(());
-            }
+            [_, SqlValue::Text(hash)] if self.matches(hash) => return Ok(()),
             [SqlValue::Text(name), _] if *name != self.name => format!("{name:?}"),
             _ => "another text".to_owned(),
         };

@@ -7,7 +7,7 @@
 //!   input and output.
 //! - `database`: the SQL state of a guest's instance; `call_scope`: its current call; `connection`: reuse
 //!   between calls; `migrations`: the history of the schema; `migration_backoff`: failed attempts.
-//! - `session`: access without a guest.
+//! - `session`: access without a guest; `script`: an operator's scripts and dumps.
 
 mod call_scope;
 mod connection;
@@ -23,7 +23,9 @@ mod migrations;
 mod parameters;
 mod results;
 mod sandbox;
+mod script;
 mod session;
+mod values;
 
 pub use crate::bindings::sql::shardloom::shard::sql::{Migration, ResultSet, SqlError, SqlValue};
 pub use crate::transaction_slot::OpenTransaction;
@@ -32,9 +34,10 @@ pub(crate) use database::Database;
 pub(crate) use engine::MODULE;
 pub use engine::SqlEngine;
 pub use imports::{clear_import_mark, needs_import_mark, set_import_mark, write_import_mark};
-pub use lexer::with_line_feeds;
-pub use migrations::mark_applied_script;
+pub use lexer::{quote_identifier, unquoted_from_line, with_line_feeds};
+pub use migrations::{READ_HISTORY, first_conflict, mark_applied_script, migration_hashes};
 pub use parameters::Statement;
+pub use script::{DumpCheck, is_dump, is_sql};
 pub use session::{SqlCall, SqlSession};
 
 /// The result of an SQL operation. The outer error ends the call, and the inner one is for the guest.

@@ -13,7 +13,7 @@ const VALUE_OVERHEAD_BYTES: u64 = 16;
 pub(super) struct ResultBuilder {
     pub(super) result: ResultSet,
     row: Vec<SqlValue>,
-    bytes: u64,
+    pub(super) bytes: u64,
     bytes_max: u64,
 }
 

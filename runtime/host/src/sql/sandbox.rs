@@ -10,6 +10,7 @@ use wasmtime::{Caller, Linker, Memory, Store, TypedFunc, format_err};
 
 use super::call_scope::CallScope;
 use super::error::{NOMEM, TOOBIG};
+use super::foreign_keys::TableChanges;
 use super::results::ResultBuilder;
 use super::{ResultSet, SqlEngine, SqlError, SqlResult, SqlValue, Statement};
 use crate::clock::Clock;
@@ -25,6 +26,8 @@ pub(super) const NEW_CALL: u32 = 2;
 pub(super) const READ_ONLY: u32 = 4;
 pub(super) const MIGRATION: u32 = 8;
 const HAS_VALUES: u32 = 16;
+pub(super) const DUMP: u32 = 32;
+pub(super) const DISCARD: u32 = 64;
 
 /// The module of the imports.
 const HOST: &str = "host";
@@ -67,6 +70,9 @@ pub(super) struct SandboxData {
     file: PageFile,
     /// Whether the file's changes must stay buffered.
     is_read_only: bool,
+    /// Whether a statement since the last flush may have added data.
+    needs_quota: bool,
+    changes: TableChanges,
     /// The stamp of the last flush. It starts at a random number.
     stamp: u128,
     statement: Statement,
@@ -96,6 +102,8 @@ impl Sandbox {
             transaction: scope.transaction.clone(),
             file,
             is_read_only: scope.is_read_only,
+            needs_quota: false,
+            changes: TableChanges::default(),
             stamp: u128::from_ne_bytes(seed),
             statement: Statement::default(),
             selected_value: 0,
@@ -104,7 +112,10 @@ impl Sandbox {
         };
         let mut store = Store::new(engine.pre.module().engine(), data);
         store.limiter(|data| &mut data.limiter);
-        store.epoch_deadline_callback(|mut store| store.data_mut().time_limiter.tick());
+        store.epoch_deadline_callback(|mut store| {
+            let data = store.data_mut();
+            data.transaction.tick(&mut data.time_limiter, data.file.pending_bytes() + data.result.bytes)
+        });
         store.set_epoch_deadline(1);
         let instance = match engine.pre.instantiate_async(&mut store).await {
             Ok(instance) => instance,
@@ -118,6 +129,16 @@ impl Sandbox {
 
     pub(super) fn file(&mut self) -> &mut PageFile {
         &mut self.store.data_mut().file
+    }
+
+    /// Returns the changes that migrations have made since the last call of this function.
+    pub(super) fn take_changes(&mut self) -> TableChanges {
+        take(&mut self.store.data_mut().changes)
+    }
+
+    /// Lets the buffered pages exceed the quotas.
+    pub(super) fn exempt_from_quotas(&mut self) {
+        self.store.data_mut().needs_quota = false;
     }
 
     pub(super) fn memory_bytes(&self) -> u64 {
@@ -170,6 +191,7 @@ impl SandboxData {
         if let Some(hit) = self.limiter.hit() {
             return Ok(Err(SqlError::from_limit(hit)));
         }
+        self.file.is_quota_exempt = !take(&mut self.needs_quota);
         if self.is_read_only || !self.file.has_changes() {
             return Ok(Ok(()));
         }
@@ -226,6 +248,7 @@ fn split<'a>(
 
 pub(super) fn link(linker: &mut Linker<SandboxData>) -> wasmtime::Result<()> {
     link_system(linker)?;
+    link_changes(linker)?;
     link_input(linker)?;
     link_output(linker)
 }
@@ -254,6 +277,33 @@ fn link_system(linker: &mut Linker<SandboxData>) -> wasmtime::Result<()> {
         getrandom::fill(memory.bytes(address, length as usize)?).map_err(wasmtime::Error::msg)
     })?;
     linker.func_wrap(HOST, "unix_time_ms", |caller: SandboxCaller| caller.data().clock.now())?;
+    Ok(())
+}
+
+fn link_changes(linker: &mut Linker<SandboxData>) -> wasmtime::Result<()> {
+    linker.func_wrap(HOST, "discard", |mut caller: SandboxCaller| caller.data_mut().file.discard())?;
+    linker.func_wrap(HOST, "is_page_stored", |caller: SandboxCaller, number: u32| {
+        u32::from(caller.data().file.is_stored(number))
+    })?;
+    linker.func_wrap(HOST, "read_stored_page", |mut caller: SandboxCaller, number: u32, address: u32| {
+        let (mut memory, data) = split(&mut caller)?;
+        let page = memory.page(address)?;
+        wasmtime::Result::<()>::Ok(data.transaction.with(|call| data.file.read_stored(call, number, page))??)
+    })?;
+    linker
+        .func_wrap(HOST, "require_quota", |mut caller: SandboxCaller| caller.data_mut().needs_quota = true)?;
+    linker.func_wrap(
+        HOST,
+        "note_action",
+        |mut caller: SandboxCaller, action: u32, table: u32, column: u32| {
+            split(&mut caller).map(|(memory, data)| {
+                data.changes.note_action(action, memory.string(table), &memory.string(column))
+            })
+        },
+    )?;
+    linker.func_wrap(HOST, "note_row", |mut caller: SandboxCaller, table: u32, rowid: i64| {
+        split(&mut caller).map(|(memory, data)| data.changes.note_row(memory.string(table), rowid))
+    })?;
     Ok(())
 }
 

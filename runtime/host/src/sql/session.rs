@@ -17,7 +17,7 @@ use crate::transaction_slot::TransactionSlot;
 /// The SQL access of a sequence of calls, with the same rules as for a guest's instance.
 pub struct SqlSession {
     engine: SqlEngine,
-    database: Database,
+    pub(super) database: Database,
     limits: Limits,
     clock: Clock,
     slot: TransactionSlot,
@@ -40,6 +40,11 @@ impl SqlSession {
 
     pub fn set_migrations(&mut self, migrations: Vec<Migration>) {
         self.database.set_migrations(migrations);
+    }
+
+    /// Returns the size of SQLite's memory, which never shrinks.
+    pub fn memory_bytes(&self) -> u64 {
+        self.database.memory_bytes()
     }
 
     pub fn is_in_transaction(&self) -> bool {

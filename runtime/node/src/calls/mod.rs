@@ -30,6 +30,7 @@ pub mod outcome;
 pub mod records;
 pub mod request;
 pub mod router;
+pub mod shard_history;
 pub mod shared_rows;
 pub mod slots;
 pub mod start_guard;

@@ -14,7 +14,9 @@ use shardloom_protocol::call::{Call, GuestReply, GuestRequest};
 use shardloom_protocol::credentials::{ClientCall, Credentials};
 use shardloom_protocol::live::{ClosedSockets, LiveRequest, QuerySource, SocketContext};
 use shardloom_protocol::messages::{Delivery, DeliveryCall, MessageCall, MessageCommand};
-use shardloom_protocol::objects::{ObjectEdit, RestoreAction, RestoreCall, RestoreRequest, RowChanges};
+use shardloom_protocol::objects::{
+    ObjectCommand, ObjectEdit, RestoreAction, RestoreCall, RestoreRequest, RowChanges,
+};
 use shardloom_protocol::peer::PeerRequest;
 use shardloom_protocol::sql::{SqlCall, SqlCommand};
 use shardloom_protocol::timers::{TimerAction, TimerCall, TimerCommand};
@@ -113,6 +115,8 @@ pub enum CallKind {
     Erase,
     /// Runs a statement on the object's database, at an operator's request.
     Sql(Arc<SqlCommand>),
+    /// Runs the object's migrations or reads its history, at an operator's request.
+    Command(Arc<ObjectCommand>),
     /// Fires or changes one of the key's timers.
     Timer(Arc<TimerCommand>),
     /// Retries or deletes one of the key's messages.
@@ -145,6 +149,7 @@ impl CallKind {
             | CallKind::EditRows(_)
             | CallKind::Replace(_)
             | CallKind::Restore(_)
+            | CallKind::Command(_)
             | CallKind::Admin
             | CallKind::Erase => Trigger::Manual,
             CallKind::Deliver(_) => Trigger::Delivered,
@@ -163,6 +168,7 @@ impl CallKind {
             CallKind::Timer(command) if command.name == MESSAGES => Some(CallCause::Message),
             CallKind::Timer(command) => (!is_internal(&command.name)).then_some(CallCause::Timer),
             CallKind::Sql(command) => command.is_write.then_some(CallCause::Change),
+            CallKind::Command(command) => command.is_write().then_some(CallCause::Change),
             CallKind::Message(_) => Some(CallCause::Message),
             CallKind::Deliver(_) | CallKind::Send | CallKind::SocketsClosed(_) => None,
         }
@@ -194,6 +200,7 @@ impl CallKind {
             | CallKind::Socket(_)
             | CallKind::SocketsClosed(_) => true,
             CallKind::Timer(command) => command.act == TimerAction::Fire && command.name != RESTORING,
+            CallKind::Command(command) => command.is_write(),
             CallKind::Query(_)
             | CallKind::Sql(_)
             | CallKind::Message(_)
@@ -209,6 +216,7 @@ impl CallKind {
         match self {
             CallKind::Query(_) => true,
             CallKind::Sql(command) => !command.is_write,
+            CallKind::Command(command) => !command.is_write(),
             _ => false,
         }
     }
@@ -259,6 +267,9 @@ impl CallKind {
                 request: RestoreRequest::clone(request),
             })),
             CallKind::Erase => PeerRequest::Erase(call),
+            CallKind::Command(command) => {
+                PeerRequest::ObjectCommand(Box::new((call, ObjectCommand::clone(command))))
+            }
             CallKind::Admin => PeerRequest::AdminCall(call),
             CallKind::Sql(command) => {
                 PeerRequest::Sql(Box::new(SqlCall { call, command: SqlCommand::clone(command) }))

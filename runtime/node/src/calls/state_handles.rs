@@ -18,6 +18,7 @@ use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::sync::MutexGuard;
 
+use super::shard_history::ShardHistory;
 use super::shared_rows::SharedRows;
 use crate::cluster::ClusterClient;
 use crate::cluster::state::ShardState;
@@ -37,6 +38,7 @@ pub struct StateHandle {
     pub namespace: Arc<str>,
     /// The workload's rows, as a guest sees them.
     pub view: Arc<WorkloadState>,
+    pub history: ShardHistory,
     /// Quota bytes reserved by calls in flight.
     reserved: Arc<AtomicU64>,
     /// When the workload's state was last deleted.
@@ -132,14 +134,16 @@ impl StateHandle {
     /// towards the quota.
     pub async fn recount_if_near_quota(&self, workload: &Workload) {
         let limits = guests::limits(&workload.spec.limits);
-        let bytes = self.state.bytes(&self.namespace).saturating_add(limits.batch_bytes);
+        let bytes = self.view.bytes_without_history().saturating_add(limits.batch_bytes);
         if bytes <= limits.state_bytes {
             return;
         }
         if let Err(error) = self.count_quota_exempt().await {
             tracing::debug!(target: LOG_TARGET, workload = workload.name, %error, "failed to measure stored replies");
         }
-        if self.counted.swap(true, Ordering::Relaxed) {
+        if self.view.bytes_without_history().saturating_add(limits.batch_bytes) <= limits.state_bytes
+            || self.counted.swap(true, Ordering::Relaxed)
+        {
             return;
         }
         if let Err(error) = self.state.recount(&self.namespace).await {
@@ -229,6 +233,11 @@ impl StateHandle {
         Ok(self.may_have_restores() && staged_restore::is_switching(&*self.view, key)?)
     }
 
+    /// Returns whether the pages of a committed call are still being moved into place.
+    pub fn is_patching(&self, key: &str) -> Result<bool, StateError> {
+        Ok(self.may_have_restores() && staged_restore::patch::is_in_progress(&*self.view, key)?)
+    }
+
     /// Records that a staged restore is about to begin.
     pub fn record_restore(&self) -> Result<(), StateError> {
         self.with_metadata(|metadata| metadata.has_restores = true)
@@ -309,6 +318,7 @@ impl StateHandles {
             state,
             namespace,
             erased: last_erasure,
+            history: ShardHistory::default(),
             reserved: Arc::default(),
             stale: AtomicBool::new(false),
             counted: AtomicBool::new(false),

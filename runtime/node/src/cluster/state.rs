@@ -88,6 +88,11 @@ impl ShardState {
             .map_err(to_state_error)
     }
 
+    /// See [`ServedState::is_disk_full`].
+    pub fn is_disk_full(&self) -> bool {
+        self.served.is_disk_full()
+    }
+
     /// See [`ServedState::damaged_reads`].
     pub fn damaged_reads(&self) -> u64 {
         self.served.damaged_reads()

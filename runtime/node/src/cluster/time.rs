@@ -41,6 +41,11 @@ impl ClusterTime {
         self.since_epoch().map(|now| now.as_millis() as u64)
     }
 
+    /// Returns the cluster time, or the local clock's while that is unknown.
+    pub fn now_or_local(&self) -> u64 {
+        self.now().unwrap_or_else(shardloom_api::calendar::now_unix_ms)
+    }
+
     /// Returns the time that guests read. Members' replies take time, so each update corrects the time
     /// slightly. After a small backward correction, this clock pauses instead of going back.
     pub fn for_guests(&self) -> Option<Duration> {

@@ -1,8 +1,10 @@
 //! A workload's part of a shard's state, as a guest sees it. Large values are reassembled, and the host's own
 //! rows do not count towards the quota.
 
+use quick_cache::sync::Cache;
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
+use tokio::sync::OnceCell;
 
 use bytes::Bytes;
 use shardloom_host::{StateError, StateView, Write};
@@ -11,6 +13,7 @@ use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::parts::{is_value, manifest_range, read_split_value};
 use shardloom_objects::staged_restore::is_staging_row;
 use shardloom_objects::timers::DUE;
+use shardloom_objects::{history, object_size};
 use shardloom_objects::{replies, rows};
 use shardloom_protocol::batch::Change;
 
@@ -25,6 +28,10 @@ pub struct WorkloadState {
     quota_exempt_bytes: OnceLock<AtomicI64>,
     /// The sum of all [`StagedBytes`].
     staged_bytes: AtomicU64,
+    /// The size of the workload's history, once counted. It does not count towards the quota either.
+    history_bytes: OnceCell<AtomicU64>,
+    /// The sizes of objects that have a quota.
+    object_sizes: OnceLock<Cache<String, u64>>,
 }
 
 /// Bytes of a large write in progress, which are left out of the quota until this is dropped. The old and the
@@ -62,6 +69,8 @@ impl Drop for StagedBytes<'_> {
 
 /// The rows and bytes to count before yielding to other tasks.
 const COUNT_PAGE: (usize, usize) = (500, 1 << 20);
+/// The number of object sizes that are cached per workload and shard. An evicted one is measured again.
+const OBJECT_SIZES_MAX: usize = 256;
 
 impl WorkloadState {
     pub fn new(rows: Arc<ShardState>, namespace: Arc<str>) -> WorkloadState {
@@ -70,6 +79,44 @@ impl WorkloadState {
             namespace,
             quota_exempt_bytes: OnceLock::new(),
             staged_bytes: AtomicU64::new(0),
+            history_bytes: OnceCell::new(),
+            object_sizes: OnceLock::new(),
+        }
+    }
+
+    /// Returns the size of the workload's history. A writer of history rows calls this first, and updates it.
+    pub async fn history_bytes(&self) -> Result<&AtomicU64, StateError> {
+        let count = async {
+            let mut bytes = 0;
+            let mut start = String::new();
+            while let page @ [.., (last, _)] = &history::heads(self, &start, COUNT_PAGE.0)?[..] {
+                bytes += page.iter().map(|(key, head)| head.stored_bytes(key)).sum::<u64>();
+                start = format!("{last}\0");
+                tokio::task::yield_now().await;
+            }
+            Ok(AtomicU64::new(bytes))
+        };
+        self.history_bytes.get_or_try_init(|| count).await
+    }
+
+    /// Returns the size of all rows except history.
+    pub fn bytes_without_history(&self) -> u64 {
+        let history_bytes = self.history_bytes.get().map_or(0, |bytes| bytes.load(Ordering::Relaxed));
+        self.rows.bytes(&self.namespace).saturating_sub(history_bytes)
+    }
+
+    /// Returns the size that an object will have after `writes`, if its size is cached.
+    pub fn size_after(&self, key: &str, writes: &[Write]) -> Result<Option<u64>, StateError> {
+        let Some(bytes) = self.object_sizes.get().and_then(|sizes| sizes.get(key)) else { return Ok(None) };
+        Ok(Some(bytes.saturating_add_signed(object_size::growth(self, key, writes)?)))
+    }
+
+    /// Stores the result of [`Self::size_after`] once the writes are logged.
+    pub fn update_size(&self, key: &str, bytes: Option<u64>) {
+        match (self.object_sizes.get(), bytes) {
+            (Some(sizes), Some(bytes)) => sizes.insert(key.to_owned(), bytes),
+            (Some(sizes), None) => drop(sizes.remove(key)),
+            (None, _) => {}
         }
     }
 
@@ -95,6 +142,7 @@ impl WorkloadState {
             bytes += feed_bytes + self.count(&[TIMERS], &[DUE + 1], is_feed_row).await?;
         }
         bytes += self.count(&rows::STAGED, &rows::STAGED_END, |_| true).await?;
+        self.history_bytes().await?;
         let _ = self.quota_exempt_bytes.set(AtomicI64::new(bytes));
         Ok(())
     }
@@ -208,9 +256,15 @@ impl StateView for WorkloadState {
         self.rows.scan(&self.namespace, start, end, rows, bytes)
     }
 
+    fn object_bytes(&self, key: &str) -> Result<u64, StateError> {
+        self.object_sizes
+            .get_or_init(|| Cache::new(OBJECT_SIZES_MAX))
+            .get_or_insert_with(key, || object_size::measure(self, key))
+    }
+
     fn bytes(&self) -> u64 {
         let replies = self.quota_exempt_bytes.get().map_or(0, |bytes| bytes.load(Ordering::Relaxed));
-        let stored_bytes = self.rows.bytes(&self.namespace).saturating_add_signed(-replies);
+        let stored_bytes = self.bytes_without_history().saturating_add_signed(-replies);
         stored_bytes.saturating_sub(self.staged_bytes.load(Ordering::Relaxed))
     }
 }

@@ -8,9 +8,9 @@ use axum::routing::get;
 use shardloom_api as api;
 
 use super::admin_api::{
-    access, audit, backup, certificates, components, events, fences, health, load, logs, nodes,
-    object_location, operations, plans, repair, restore, secrets, settings, sql, status, timers, traffic,
-    weigher, why, workflows, workloads,
+    access, audit, backup, certificates, components, events, fences, health, history, load, logs, migrations,
+    nodes, object_location, operations, plans, repair, restore, secrets, settings, sql, status, timers,
+    traffic, weigher, why, workflows, workloads,
 };
 use super::auth::PublicPaths;
 use super::calls::live::queries;
@@ -110,6 +110,10 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .serve(&api::objects::STAGED_RESTORE, restore::staged_object)
         .json(&api::sql::EXECUTE, sql::execute)
         .serve(&api::sql::EXPORT, sql::export)
+        .json(&api::migrations::LIST, migrations::list)
+        .json(&api::migrations::RUN, migrations::run)
+        .json(&api::history::POINTS, history::points)
+        .serve(&api::history::PAST, history::past)
         .json(&api::workflows::LIST, workflows::list)
         .json(&api::workflows::SHOW, workflows::show)
         .json(&api::workflows::CHANGE, workflows::change)

@@ -8,6 +8,7 @@
 //! - fetching the encryption keys for secrets
 //! - reporting call rates for rate-limited keys
 //! - serving subscribers
+//! - starting and pruning the history of objects
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +17,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::admission;
 use crate::calls::records::loads::SAMPLE_INTERVAL;
-use crate::objects::{erasure_notices, live, messages, timers};
+use crate::objects::{erasure_notices, history, live, messages, timers};
 use crate::operate::components::{preload, readiness, unused};
 use crate::operate::state::deletion;
 use crate::operate::{backup, expired_tokens, operations, secrets, shard_sizes, weigh};
@@ -54,6 +55,7 @@ pub async fn run(server: Arc<NodeServer>) {
             timers::firing::run(&server),
             messages::dispatcher::run(&server),
             erasure_notices::run(&server),
+            history::run(&server),
             live::run(&server)
         )
     };

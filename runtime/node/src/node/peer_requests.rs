@@ -21,7 +21,7 @@ use crate::calls::outcome::to_wire;
 use crate::calls::request::CallKind;
 use crate::calls::router::{relays, streams};
 use crate::ingress::peer_api;
-use crate::objects::{inspect, live, messages, timers};
+use crate::objects::{history, inspect, live, messages, sizes, timers};
 use crate::operate::backup::{self, database_export, restore, restore_by_shard};
 use crate::operate::components::missing;
 use crate::operate::deploy::{comparison, sample_keys};
@@ -207,6 +207,14 @@ impl NodeServer {
             PeerRequest::Live(request) => Box::pin(live::peers::serve(self, peer, *request)).await,
             PeerRequest::FullestShards => PeerReply::FullestShards(state_limit::local_fullest(self)),
             PeerRequest::AdminApi => PeerReply::Rejected("this request needs a tunnel".into()),
+            PeerRequest::ObjectCommand(request) => {
+                let (call, command) = *request;
+                self.handle_internal_call(peer, call, CallKind::Command(Arc::new(command))).await
+            }
+            PeerRequest::ObjectSizes(request) => {
+                PeerReply::ObjectSizes(Box::pin(sizes::local_page(self, &request)).await)
+            }
+            PeerRequest::HistoryLosses => PeerReply::HistoryLosses(history::local_losses(self)),
             PeerRequest::AdminCall(call) => self.handle_internal_call(peer, call, CallKind::Admin).await,
             PeerRequest::Relay(_) => PeerReply::Rejected("unexpected relay request".into()),
             PeerRequest::Timer(timer) => {

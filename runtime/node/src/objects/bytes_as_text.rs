@@ -1,30 +1,9 @@
 //! Reversible escaping of bytes as readable text. Printable characters are unchanged, a backslash is doubled,
 //! and every other byte becomes `\x` and two hex digits.
 
-use std::fmt::Write as _;
+pub(crate) use shardloom_api::text::escape_bytes as escape;
 
 use crate::problem::{Code, Problem};
-
-pub(crate) fn escape(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len());
-    let hex = |text: &mut String, bytes: &[u8]| {
-        for byte in bytes {
-            // Writing to a `String` cannot fail.
-            let _ = write!(text, "\\x{byte:02x}");
-        }
-    };
-    for chunk in bytes.utf8_chunks() {
-        for character in chunk.valid().chars() {
-            match character {
-                '\\' => text.push_str("\\\\"),
-                _ if character.is_control() => hex(&mut text, character.encode_utf8(&mut [0; 4]).as_bytes()),
-                _ => text.push(character),
-            }
-        }
-        hex(&mut text, chunk.invalid());
-    }
-    text
-}
 
 /// Reverses [`escape`]. Fails on an invalid escape sequence.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, Problem> {

@@ -20,7 +20,7 @@ use shardloom_objects::sql_pages::{self, Head};
 use shardloom_objects::timers::ERASING;
 use shardloom_objects::{extract, key_layout, staged_restore};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges};
+use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges, SizeSubject};
 use shardloom_protocol::peer::{NodePage, TransferError, rpc};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
@@ -30,8 +30,9 @@ use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
 use super::bytes_as_text::{escape, unescape};
-use super::internal_call::{run, run_audited};
+use super::internal_call::{restore_point, run, run_audited};
 use super::paging::{self, PEER_TIMEOUT};
+use super::sizes;
 use crate::access::AuthorizedAction;
 use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::object_key;
@@ -70,10 +71,16 @@ pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Re
     let limit = paging::page_size(query.limit);
     let params =
         ObjectsRequest { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
+    match (query.history, query.version) {
+        (true, version) => return sizes::list(server, params, SizeSubject::History { version }).await,
+        (false, Some(_)) => return Err(Problem::new(Code::BadRequest, "version requires history=true")),
+        _ if query.sizes => return sizes::list(server, params, SizeSubject::State).await,
+        _ => {}
+    }
     let (objects, unknown) = page(server, &params).await;
     check_not_restoring(&server.cluster.view(), name)?;
     let next = objects.last().filter(|_| objects.len() == limit).cloned();
-    Ok(Objects { objects, next, unknown_shards: unknown.len() })
+    Ok(Objects { objects, bytes: Vec::new(), next, unknown_shards: unknown.len() })
 }
 
 /// Returns the first matching objects across all shards, and the shards for which no node responded.
@@ -178,11 +185,12 @@ fn take_database(rows: &mut Vec<StateRow>) -> Option<DatabaseSummary> {
     rows.retain(|row| !is_database_page(&row.key));
     let head_key = sql_pages::key_space().key(sql_pages::HEAD_KEY);
     let index = rows.iter().position(|row| row.key == head_key)?;
-    let Head { page_count: pages, stamp, .. } = Head::decode(&rows[index].value).ok()?;
+    let head @ Head { page_count: pages, stamp, .. } = Head::decode(&rows[index].value).ok()?;
     rows.remove(index);
     Some(DatabaseSummary {
         pages,
         bytes: u64::from(pages) * sql_pages::PAGE_BYTES as u64,
+        used_bytes: head.used_bytes(),
         stamp: format!("{stamp:032x}"),
     })
 }
@@ -280,7 +288,10 @@ pub async fn edit_rows(
     let reply =
         run_audited(server, authorization, action, name, key, CallKind::EditRows(Arc::new(changes))).await?;
     // An owner on an older build does not report the count.
-    Ok(RowPatchResult { changes: String::from_utf8_lossy(&reply.body).parse().unwrap_or(count) })
+    Ok(RowPatchResult {
+        changes: String::from_utf8_lossy(&reply.body).parse().unwrap_or(count),
+        restore_point: restore_point(&reply),
+    })
 }
 
 /// Replaces an object's rows with those from a backup, atomically and through its call queue. Below format
@@ -315,8 +326,9 @@ pub async fn replace(
     }
     let (changes, action) = (rows.len(), format!("restore {key:?} in {name} from a backup"));
     let rows = rows.into_iter().map(|row| (row.key, Some(row.value))).collect();
-    run_audited(server, authorization, action, name, key, CallKind::Replace(Arc::new(rows))).await?;
-    Ok(RowPatchResult { changes })
+    let reply =
+        run_audited(server, authorization, action, name, key, CallKind::Replace(Arc::new(rows))).await?;
+    Ok(RowPatchResult { changes, restore_point: restore_point(&reply) })
 }
 
 /// Erases an object, through its call queue. The audit log records only a digest of the key, so that it does

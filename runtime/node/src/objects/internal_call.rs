@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::access::AuthorizedAction;
 use crate::calls::outcome::failure_problem;
 use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::task::RESTORE_POINT_HEADER;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -21,21 +22,18 @@ pub(super) async fn run(
     key: &str,
     kind: CallKind,
 ) -> Result<Bytes, Problem> {
-    run_within(server, workload, key, kind, Duration::from_millis(server.timings.call_default_ms)).await
+    Ok(exchange(server, workload, key, kind, Duration::from_millis(server.timings.call_default_ms))
+        .await?
+        .body)
 }
 
-/// Like [`run`], with another timeout than that of a call.
-pub(super) async fn run_within(
-    server: &NodeServer,
-    workload: &str,
-    key: &str,
-    kind: CallKind,
-    timeout: Duration,
-) -> Result<Bytes, Problem> {
-    Ok(exchange(server, workload, key, kind, timeout).await?.body)
+/// Returns the restore point that an edit has started.
+pub(super) fn restore_point(reply: &GuestReply) -> Option<u64> {
+    reply.headers.iter().find(|(name, _)| name == RESTORE_POINT_HEADER)?.1.parse().ok()
 }
 
-async fn exchange(
+/// Like [`run`], with another timeout than that of a call, and with the reply's headers.
+pub(super) async fn exchange(
     server: &NodeServer,
     workload: &str,
     key: &str,

@@ -11,11 +11,13 @@
 
 pub(crate) mod bytes_as_text;
 pub mod erasure_notices;
+pub mod history;
 pub mod inspect;
 mod internal_call;
 pub mod live;
 pub mod messages;
 pub mod paging;
+pub mod sizes;
 pub mod sql;
 pub mod staged_restore;
 pub mod timers;

@@ -1,14 +1,19 @@
 //! Sends an operator's SQL statement to the object's owner.
 
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
 
-use shardloom_api::sql::{JsonSqlValue, SqlRequest, SqlResult, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX};
+use shardloom_api::sql::{
+    JsonSqlValue, LIST_TABLES, SqlRequest, SqlResult, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX,
+};
 use shardloom_control::features;
+use shardloom_protocol::objects::ObjectCommand;
 use shardloom_protocol::sql::{SqlCommand, SqlReply};
 
 use super::inspect::object_scoped_workload;
-use super::internal_call::run_within;
+use super::internal_call::{exchange, restore_point};
 use crate::access::AuthorizedAction;
 use crate::calls::object_key;
 use crate::calls::request::CallKind;
@@ -18,15 +23,6 @@ use crate::server::NodeServer;
 
 /// The time that a statement may wait before it starts. The owner may first have to compile SQLite.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Lists the tables and views. It omits the columns of views and of virtual tables other than FTS5, because
-/// one broken view or missing module would fail the list.
-const LIST_TABLES: &str = "\
-    SELECT name, type, CASE WHEN type = 'table' \
-        OR list.name IN (SELECT name FROM sqlite_schema WHERE type = 'table' AND sql LIKE '%USING%fts5%') THEN \
-        (SELECT group_concat(name, ', ') FROM pragma_table_xinfo(list.name) WHERE hidden != 1) END AS columns \
-    FROM pragma_table_list AS list \
-    WHERE schema = 'main' AND type != 'shadow' AND name NOT GLOB 'sqlite_*' ORDER BY name";
 
 /// Checks that an object can have a database.
 pub async fn check_target(server: &NodeServer, name: &str, key: &str) -> Result<(), Problem> {
@@ -65,11 +61,36 @@ pub async fn execute(
     command: SqlCommand,
 ) -> Result<SqlResult, Problem> {
     let timeout = START_TIMEOUT + Duration::from_millis(command.timeout_ms.into());
-    let body = run_within(server, name, key, CallKind::Sql(Arc::new(command)), timeout).await?;
-    let SqlReply { columns, rows, changes, is_changed, is_created } = postcard::from_bytes(&body)
-        .map_err(|error| Problem::new(Code::Internal, format!("invalid reply from the owner: {error}")))?;
+    let reply = exchange(server, name, key, CallKind::Sql(Arc::new(command)), timeout).await?;
+    let SqlReply { columns, rows, changes, is_changed, is_created } = decode_reply(&reply.body)?;
     let rows = rows.into_iter().map(|row| row.into_iter().map(JsonSqlValue).collect()).collect();
-    Ok(SqlResult { columns, rows, changes, committed: is_changed, created: is_created })
+    Ok(SqlResult {
+        columns,
+        rows,
+        changes,
+        committed: is_changed,
+        created: is_created,
+        restore_point: restore_point(&reply),
+    })
+}
+
+/// Runs a command on the object's owner, and returns the encoded reply.
+pub async fn run_command(
+    server: &NodeServer,
+    name: &str,
+    key: &str,
+    command: ObjectCommand,
+) -> Result<Bytes, Problem> {
+    object_scoped_workload(server, name)?;
+    object_key::check(key)?;
+    let is_reached = builds::wait_for_level(&server.cluster, features::OBJECT_COMMANDS).await;
+    is_reached.map_err(|message| Problem::new(Code::Refused, message))?;
+    Ok(exchange(server, name, key, CallKind::Command(Arc::new(command)), START_TIMEOUT).await?.body)
+}
+
+pub fn decode_reply<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
+    postcard::from_bytes(body)
+        .map_err(|error| Problem::new(Code::Internal, format!("invalid reply from the owner: {error}")))
 }
 
 /// Like [`execute`], and records the write in the audit log. Statements and SQLite's messages can contain

@@ -5,12 +5,13 @@ use std::sync::Arc;
 
 use shardloom_api::objects::{StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
 use shardloom_control::FormatLevel;
+use shardloom_control::features;
 use shardloom_objects::rows::STAGED_SINCE;
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
 
 use super::inspect::object_scoped_workload;
-use super::internal_call::{run, run_audited};
+use super::internal_call::{restore_point, run, run_audited};
 use crate::access::AuthorizedAction;
 use crate::calls::request::CallKind;
 use crate::cluster::builds;
@@ -33,17 +34,29 @@ pub async fn run_request(
 ) -> Result<StagedRestoreResult, Problem> {
     object_scoped_workload(server, name)?;
     let action = to_action(&query, rows).map_err(|reason| Problem::new(Code::BadRequest, reason))?;
-    builds::wait_for_level(&server.cluster, FormatLevel(STAGED_SINCE)).await.map_err(|reason| {
+    let level = if query.rewind.is_some() { features::OBJECT_COMMANDS } else { FormatLevel(STAGED_SINCE) };
+    builds::wait_for_level(&server.cluster, level).await.map_err(|reason| {
         Problem::new(Code::Refused, format!("cannot restore an object in parts: {reason}"))
     })?;
     let (key, kind) = (&query.key, CallKind::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
-    let complete = if query.step == StagedRestoreStep::Commit {
-        let action = format!("restore {key:?} in {name} from a backup, an SQLite file or a migrated copy");
-        run_audited(server, authorization, action, name, key, kind).await?.body == "true"
-    } else {
-        run(server, name, key, kind).await? == "true"
-    };
-    Ok(StagedRestoreResult { complete })
+    if query.step != StagedRestoreStep::Commit {
+        return Ok(StagedRestoreResult {
+            complete: run(server, name, key, kind).await? == "true",
+            restore_point: None,
+        });
+    }
+    let source =
+        if query.rewind.is_some() { "its history" } else { "a backup, an SQLite file or a migrated copy" };
+    let reply = run_audited(
+        server,
+        authorization,
+        format!("restore {key:?} in {name} from {source}"),
+        name,
+        key,
+        kind,
+    )
+    .await?;
+    Ok(StagedRestoreResult { complete: reply.body == "true", restore_point: restore_point(&reply) })
 }
 
 fn to_action(query: &StagedRestoreQuery, rows: Vec<StateRow>) -> Result<RestoreAction, String> {
@@ -61,7 +74,13 @@ fn to_action(query: &StagedRestoreQuery, rows: Vec<StateRow>) -> Result<RestoreA
         },
         StagedRestoreStep::Commit => {
             let mode = match (&query.database_stamp, query.if_absent) {
-                (None, false) => CommitMode::Replace,
+                (None, false) => query.rewind.map_or(CommitMode::Replace, |history| CommitMode::Rewind {
+                    history,
+                    force: query.force,
+                }),
+                _ if query.rewind.is_some() => {
+                    return Err("rewind cannot be combined with another condition".into());
+                }
                 (None, true) => CommitMode::IfAbsent,
                 (Some(stamp), false) => CommitMode::Database {
                     stamp: u128::from_str_radix(stamp, 16)

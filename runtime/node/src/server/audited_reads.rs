@@ -15,7 +15,11 @@ const SUMMARY_INTERVAL: Duration = Duration::from_secs(60);
 
 /// Recent object reads through this node, by token.
 #[derive(Debug, Default)]
-pub struct AuditedReads(Mutex<BTreeMap<String, ReadWindow>>);
+pub struct AuditedReads {
+    windows: Mutex<BTreeMap<String, ReadWindow>>,
+    /// The time of the last entry for each token and action that spans many objects.
+    bulk_actions: Mutex<BTreeMap<(String, String), Instant>>,
+}
 
 #[derive(Debug, Clone, Copy)]
 struct ReadWindow {
@@ -44,8 +48,17 @@ impl AuditedReads {
         }
     }
 
+    /// Returns whether an action that is repeated for many objects needs another entry.
+    pub fn is_entry_due(&self, author: String, action: String) -> bool {
+        let mut actions = self.bulk_actions.lock();
+        actions.retain(|_, time| time.elapsed() < SUMMARY_INTERVAL);
+        let count = actions.len();
+        actions.entry((author, action)).or_insert_with(Instant::now);
+        actions.len() > count
+    }
+
     fn record(&self, author: &str, now: Instant) -> ReadAuditKind {
-        let mut windows = self.0.lock();
+        let mut windows = self.windows.lock();
         windows.retain(|_, window| now.duration_since(window.started_at) < WINDOW);
         let window = windows.entry(author.to_owned()).or_insert(ReadWindow {
             started_at: now,

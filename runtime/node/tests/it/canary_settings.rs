@@ -106,6 +106,10 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
         host_only: case(&faulty, &json!({ "host_only": ["ok"] }), Visible(call("ok", ""), "forbidden")),
         resident: case(&room, &json!({ "resident": true }), Visible(call("memory", ""), "resident=true")),
         interrupting: case(&room, &json!({ "interrupting": ["stop"] }), Visible(call("stop", "deny"), "denied")),
+        history_seconds: SettingCase {
+            without: case(&room, &json!({ "history_seconds": 0 }), Rejected).with,
+            ..case(&room, &json!({ "history_seconds": 60 }), Rejected)
+        },
         origins: SettingCase {
             without: case(&web, &json!({ "origins": ["https://page.example"] }), Rejected).with,
             with: web.clone(),

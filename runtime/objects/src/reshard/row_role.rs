@@ -59,6 +59,8 @@ impl RowRole<'_> {
                     AuxiliaryKind::PartsManifest => RowRole::PartsManifest(object_of(rest)?),
                     AuxiliaryKind::Part => RowRole::Part(id_of_part(row)?),
                     AuxiliaryKind::OrphanMarker => RowRole::Bookkeeping,
+                    // Backups omit history.
+                    AuxiliaryKind::HistoryHead | AuxiliaryKind::HistoryPoint => RowRole::Bookkeeping,
                     AuxiliaryKind::ErasureMarker => RowRole::ErasureMarker(leading_key(rest)?),
                     AuxiliaryKind::StagedRestore => RowRole::Staged(leading_key(rest)?),
                     AuxiliaryKind::TtlIndex

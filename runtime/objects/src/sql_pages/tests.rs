@@ -44,7 +44,7 @@ fn begin(rows: &MemoryState, limits: WriteLimits) -> Transaction {
 }
 
 fn open(transaction: &Transaction) -> PageFile {
-    PageFile::open(transaction, KEY).unwrap().unwrap()
+    PageFile::open(transaction).unwrap().unwrap()
 }
 
 fn contents(file: &PageFile, transaction: &Transaction) -> Vec<Page> {
@@ -126,18 +126,4 @@ fn row_format_is_stable() {
         (b"\x01\x04$sqlhead", &head),
     ];
     assert_eq!(rows, expected);
-}
-
-#[test]
-fn page_limit_covers_all_flushes_of_a_call() {
-    let mut transaction = begin(&MemoryState::default(), WriteLimits::default());
-    let (mut file, mut page) = (open(&transaction), [0; PAGE_BYTES]);
-    page[PAGE_BYTES - 1] = 1;
-    let pages_max = pages_per_call_max(KEY) as u32;
-    for number in 1..=pages_max + 1 {
-        file.write(&transaction, number, &page).unwrap().unwrap();
-        let result = file.flush(&mut transaction, number.into()).unwrap();
-        assert_eq!(result.is_ok(), number <= pages_max, "page {number}");
-    }
-    assert_eq!(open(&transaction).page_count(), pages_max);
 }

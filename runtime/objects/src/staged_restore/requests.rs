@@ -8,7 +8,7 @@ use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use super::staging_area::StagingArea;
-use super::steps::{BATCH_BYTES_MAX, BATCH_ROWS_MAX};
+use super::steps::into_batches;
 use super::{RestoreMarker, RestorePhase, marker_removal, quota};
 use crate::extract::is_valid_row;
 use crate::inbox::ROW_BYTES_MAX;
@@ -62,6 +62,8 @@ pub enum RestoreError {
     Exists,
     #[error("the object's database has another stamp, and is unchanged")]
     DatabaseChanged,
+    #[error("{0}")]
+    Rewind(String),
     #[error(
         "the restored object has at least {bytes} bytes, so the workload's state on its shard would exceed the \
          state_bytes limit of {limit}. The object is unchanged: raise the limit with `shardloom deploy --limit \
@@ -103,15 +105,7 @@ pub fn handle_request(
             // The newer restore wins, so that the restore of a killed client can be repeated at once.
             Some(other) => Ok(RequestPlan::incomplete(end_writes(view, other, key, now)?)),
             None => {
-                let marker = RestoreMarker {
-                    id: request.id,
-                    phase: Staging,
-                    ttl_ms: *ttl_ms,
-                    parts: 0,
-                    metered_bytes: 0,
-                    record_bytes: 0,
-                    cursor: Bytes::new(),
-                };
+                let marker = RestoreMarker::new(request.id, *ttl_ms);
                 Ok(RequestPlan::complete(marker.write_with_timer(key, now)?))
             }
         },
@@ -132,6 +126,7 @@ pub fn handle_request(
             }
             let phase = match *mode {
                 CommitMode::Replace | CommitMode::IfAbsent => ClearingInbox,
+                CommitMode::Rewind { .. } => RestorePhase::ClearingValues,
                 CommitMode::Database { stamp } => {
                     check_database(view, key, stamp).map(|()| ClearingDatabase)?
                 }
@@ -225,17 +220,9 @@ fn stage(
     marker.parts += 1;
 
     let area = StagingArea::new(key);
-    let (mut batches, mut batch, mut bytes) = (Vec::new(), Vec::new(), 0);
-    for write in rows.into_iter().flat_map(|(row, value)| area.stage(row, value)) {
-        if bytes >= BATCH_BYTES_MAX || batch.len() >= BATCH_ROWS_MAX {
-            batches.push(std::mem::take(&mut batch));
-            bytes = 0;
-        }
-        bytes += write.key.len() + write.value.as_ref().map_or(0, Bytes::len);
-        batch.push(write);
-    }
-    batch.extend(marker.write_with_timer(key, now)?);
-    batches.push(batch);
+    let mut batches = into_batches(rows.into_iter().flat_map(|(row, value)| area.stage(row, value)));
+    let last = batches.pop().unwrap_or_default();
+    batches.push([last, marker.write_with_timer(key, now)?].concat());
     Ok(batches)
 }
 

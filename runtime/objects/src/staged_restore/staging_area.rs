@@ -47,6 +47,16 @@ impl StagingArea {
         StagingArea { prefix: [&STAGED, key.as_bytes(), &[0]].concat().into() }
     }
 
+    /// Returns the same layout under another prefix.
+    pub(crate) fn with_prefix(prefix: Bytes) -> StagingArea {
+        StagingArea { prefix }
+    }
+
+    /// Returns the exclusive upper bound of the staged rows, which precede the chunks.
+    pub(crate) fn rows_end(&self) -> Bytes {
+        [&self.prefix[..], &[CHUNK]].concat().into()
+    }
+
     pub(crate) fn marker_row(&self) -> Bytes {
         self.prefix.clone()
     }

@@ -74,7 +74,8 @@ pub fn next_step(view: &dyn StateView, key: &str, now: u64) -> Result<Option<Res
             None => (update_of(vec![inbox::reset_timer(view, key, now)?]), ClearingValues),
         },
         ClearingValues => {
-            match removal::next_step(view, &[timers::guest_range(key), object::range(key)], cursor)? {
+            match removal::next_recorded_step(view, &[timers::guest_range(key), object::range(key)], cursor)?
+            {
                 Some(update) => (update, ClearingValues),
                 None => (InboxUpdate::default(), InstallingValues),
             }
@@ -83,6 +84,15 @@ pub fn next_step(view: &dyn StateView, key: &str, now: u64) -> Result<Option<Res
             Some(update) => (update, ClearingDatabase),
             None => (InboxUpdate::default(), InstallingDatabase),
         },
+        RestorePhase::PatchingDatabase => {
+            let Some(mut writes) = install_values(view, key, &area, cursor)? else {
+                return Ok(Some(RestoreStep { update: update_of(marker_removal(key)?), is_last: false }));
+            };
+            for write in &mut writes {
+                write.value.take_if(|page| page.is_empty());
+            }
+            (update_of(writes), marker.phase)
+        }
         phase @ (InstallingValues | InstallingDatabase) => match install_values(view, key, &area, cursor)? {
             Some(writes) => (update_of(writes), phase),
             None => (InboxUpdate::default(), Done),
@@ -94,6 +104,23 @@ pub fn next_step(view: &dyn StateView, key: &str, now: u64) -> Result<Option<Res
     let is_last = next_phase == Done;
     update.writes.extend(if is_last { marker.write_with_timer(key, now)? } else { vec![marker.write(key)?] });
     Ok(Some(RestoreStep { update, is_last }))
+}
+
+/// Splits writes into bounded batches. There is at least one, which may be empty.
+pub(crate) fn into_batches(writes: impl IntoIterator<Item = Write>) -> Vec<Vec<Write>> {
+    let mut batches = Vec::new();
+    let mut batch = Vec::new();
+    let mut bytes = 0;
+    for write in writes {
+        if bytes >= BATCH_BYTES_MAX || batch.len() >= BATCH_ROWS_MAX {
+            batches.push(std::mem::take(&mut batch));
+            bytes = 0;
+        }
+        bytes += write.key.len() + write.value.as_ref().map_or(0, Bytes::len);
+        batch.push(write);
+    }
+    batches.push(batch);
+    batches
 }
 
 /// Reads all staged idempotency records. They stay staged until the values are installed.

@@ -14,6 +14,7 @@ use crate::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 
 const LIMITS: WriteLimits = WriteLimits {
     event_bytes: 0,
+    object_bytes: None,
     key_bytes: 3,
     value_bytes: 500_000,
     changes: 8,
@@ -121,7 +122,7 @@ fn outcome_name(result: &Result<(), Rejection>) -> &'static str {
     match result {
         Ok(()) => "taken",
         Err(Rejection::TooLarge(_)) => "too large",
-        Err(Rejection::Quota(_)) => "quota",
+        Err(Rejection::Quota(_) | Rejection::ObjectQuota(_)) => "quota",
         Err(Rejection::Invalid(_) | Rejection::NotGranted(_)) => "not for values",
     }
 }

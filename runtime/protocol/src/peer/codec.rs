@@ -17,6 +17,7 @@ macro_rules! call_in {
             PeerRequest::ClientCall(client) | PeerRequest::ClientSend(client) => Some($($borrow)+ client.call),
             PeerRequest::EditObject(edit) | PeerRequest::Replace(edit) => Some($($borrow)+ edit.call),
             PeerRequest::Sql(sql) => Some($($borrow)+ sql.call),
+            PeerRequest::ObjectCommand(command) => Some($($borrow)+ command.0),
             PeerRequest::RestoreObject(restore) => Some($($borrow)+ restore.call),
             PeerRequest::Timer(timer) => Some($($borrow)+ timer.call),
             PeerRequest::Deliver(delivery) => Some($($borrow)+ delivery.call),

@@ -20,7 +20,7 @@ use crate::live::{
 };
 use crate::load;
 use crate::messages::{self, ListedMessage, MessageAlert, MessagesRequest, SentStatusRequest};
-use crate::objects::{ObjectRowsRequest, ObjectsRequest};
+use crate::objects::{ObjectRowsRequest, ObjectsRequest, SizesRequest};
 use crate::placement::{ComparisonReport, ComparisonRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
@@ -141,6 +141,8 @@ rpcs! {
     ObjectRows(ObjectRowsRequest) => ObjectRows(Result<Vec<StateRow>, TransferError>);
     ObjectRowsReverse(ObjectRowsRequest) => ObjectRows(Result<Vec<StateRow>, TransferError>);
     ReadDatabase(sql::ReadDatabase) => ReadDatabase(Result<sql::DatabasePart, TransferError>);
+    ObjectSizes(SizesRequest) => ObjectSizes(Result<NodePage<(String, u64)>, String>);
+    HistoryLosses => HistoryLosses(Vec<String>);
     ForgetObjects(Vec<ObjectName>) => Ack;
     Timers(TimersRequest) => Timers(Result<NodePage<ListedTimer>, String>);
     Messages(MessagesRequest) => Messages(Result<NodePage<ListedMessage>, String>);

@@ -13,6 +13,8 @@ const GROUPS: [(&str, &[&str]); 9] = [
             "objects",
             "state",
             "sql",
+            "migrate",
+            "history",
             "erase",
             "timers",
             "messages",

@@ -40,6 +40,26 @@ fn restart_on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
 }
 
 #[test]
+fn history_rejects_no_delete() {
+    with_cluster(options(1), |cluster| {
+        let Some(disk) = restart_on_small_disk(cluster)? else { return Ok(()) };
+        cluster.deploy("kv", "w", &["--state-scope=object", "--history=1h"])?;
+        cluster.cli(&["state", "w", "ada", "--set", &format!("a={}", "x".repeat(9_000))])?;
+        let edit: Value =
+            serde_json::from_str(&cluster.cli(&["state", "w", "ada", "--set=b=1", "--json"])?)?;
+        let read = ["state", "w", "ada", "--point", &edit["restore_point"].to_string()];
+        disk.fill()?;
+        until("the metric", MOVE_TIMEOUT, || check_metric(cluster, 0, "shardloom_disk_full 1"))?;
+        ensure!(cluster.cli(&["state", "w", "ada", "--set=c=1"]).is_err(), "the disk accepted a write");
+        cluster.cli(&read)?;
+        cluster.cli(&["state", "w", "ada", "--delete=a"])?;
+        let output = cluster.cli_output(&read)?;
+        ensure!(String::from_utf8_lossy(&output.stderr).contains("oldest available time"), "{output:?}");
+        Ok(())
+    });
+}
+
+#[test]
 fn shards_leave_full_node_and_return() {
     with_cluster(options(2), |cluster| {
         let Some(disk) = SmallDisk::mount(&cluster.directory().join("node-3"), DISK_MIB)? else {

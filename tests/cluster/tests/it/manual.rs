@@ -117,6 +117,16 @@ fn databases_runs() -> Result<()> {
 }
 
 #[test]
+fn tenants_runs() -> Result<()> {
+    follow("docs/operations/tenants.md")
+}
+
+#[test]
+fn recovery_runs() -> Result<()> {
+    follow("docs/operations/recovery.md")
+}
+
+#[test]
 fn upgrading_runs() -> Result<()> {
     follow("docs/operations/upgrades.md")
 }

@@ -134,6 +134,23 @@ fn expect_too_old(cluster: &mut Cluster, node: usize, code: i32, message: &str) 
 }
 
 #[test]
+fn history_waits_for_the_last_node() {
+    with_cluster(older_options(2), |cluster| {
+        wait_for_level(cluster, OLDER)?;
+        cluster.terminate(0)?;
+        start_newer(cluster, 0)?;
+        let deploy =
+            |cluster: &Cluster| cluster.deploy("counter", "w", &["--state-scope=object", "--history=1h"]);
+        let result = deploy(cluster);
+        ensure!(result.as_ref().is_err_and(|error| format!("{error:#}").contains("level 11")), "{result:?}");
+        cluster.terminate(1)?;
+        start_newer(cluster, 1)?;
+        wait_for_latest_format_level(cluster)?;
+        deploy(cluster)
+    });
+}
+
+#[test]
 fn rolling_upgrade_fails_no_call() {
     with_cluster(older_options(3), |cluster| {
         wait_for_level(cluster, OLDER)?;

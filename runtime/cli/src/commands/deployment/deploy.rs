@@ -36,7 +36,7 @@ const NOT_DEPLOYED: &str = "nothing was deployed";
 /// All nodes switch to the new version together. When you deploy a project, flags override the values in its
 /// `shardloom.toml`. Lists and tables in that file are extended instead of replaced.
 ///
-/// Only the shard function is inherited from the previous version. Any other setting that you omit returns to
+/// Only the shard function and `--history` are inherited from the previous version. Any other setting that you omit returns to
 /// its default. Differences from the previous version are printed to standard error, or included in the
 /// `--json` output.
 #[derive(Args)]
@@ -141,7 +141,7 @@ impl Deploy {
     }
 }
 
-/// Guards against a deploy that removes access restrictions, usually because a flag was forgotten.
+/// Guards against a deploy that shortens history, or removes access restrictions because a flag was forgotten.
 fn guard_access(
     client: &Client,
     name: &str,
@@ -161,7 +161,14 @@ fn guard_access(
     if let Ok(declared) = DeclaredSettings::from_component(&std::fs::read(component)?) {
         declared.apply(&mut spec);
     }
-    let changes = access_changes::describe("the deploy", name, &current, &spec);
+    let mut changes = access_changes::describe("the deploy", name, &current, &spec);
+    if let Some(seconds) = spec.history_seconds.filter(|seconds| Some(*seconds) < current.history_seconds) {
+        let points = match seconds {
+            0 => "all restore points".to_owned(),
+            _ => format!("the restore points older than {seconds} s"),
+        };
+        changes.push(format!("the deploy changes --history of {name}, which deletes {points}"));
+    }
     if changes.is_empty() { Ok(()) } else { mode.guard(&changes.join("\n")) }
 }
 

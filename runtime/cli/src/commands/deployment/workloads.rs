@@ -181,7 +181,7 @@ fn deploy_flags(spec: &WorkloadSpec) -> Vec<String> {
             // These concern state, not access.
             "state-scope" | "read-only" | "resident" | "interrupting" => continue,
             "timeout" => value.parse().map_or(value, |ms| Timeout { ms }.to_string()),
-            "callers" | "host" => value,
+            "callers" | "host" | "history" => value,
             _ => format!("'{value}'"),
         };
         flags.push(format!("--{flag} {value}"));

@@ -2,9 +2,12 @@
 
 use clap::{ArgGroup, Args};
 use shardloom_api::Code;
-use shardloom_api::objects::{DatabaseSummary, EDIT_ROWS, ROWS, RowChange, RowPatch, RowsQuery};
-use shardloom_objects::sql_pages;
+use shardloom_api::objects::{DatabaseSummary, EDIT_ROWS, ROWS, Row, RowChange, RowPatch, Rows, RowsQuery};
+use shardloom_api::text::escape_bytes;
+use shardloom_objects::key_layout::split_bucket_and_key;
+use shardloom_objects::sql_pages::{self, Head};
 
+use super::past::{PastFlags, undo_hint};
 use crate::client::{ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::shell::quote;
@@ -21,10 +24,11 @@ const VALUE_CHARS_MAX: usize = 80;
 /// Edits are atomic and never run concurrently with a call to the object. They are recorded in the audit log.
 #[derive(Args)]
 #[command(
-    group = ArgGroup::new("changes").args(["set", "delete"]).multiple(true),
+    group = ArgGroup::new("changes").args(["set", "delete"]).multiple(true).conflicts_with("past"),
     after_help = "Examples:
   shardloom state carts customer-7
   shardloom state carts customer-7 --json
+  shardloom state carts customer-7 --at 10m
   shardloom state carts customer-7 --set total=12 --delete coupon
   shardloom state carts customer-7 --bucket items --delete tea"
 )]
@@ -34,7 +38,7 @@ pub struct State {
     /// Object key.
     key: String,
     /// List the next page, starting after this row. Use the `next` value of the previous page.
-    #[arg(long, value_name = "ROW")]
+    #[arg(long, value_name = "ROW", conflicts_with = "past")]
     after: Option<String>,
     /// Start at the last row, and list in descending order.
     #[arg(long, conflicts_with = "changes")]
@@ -48,12 +52,18 @@ pub struct State {
     /// Apply `--set` and `--delete` to this `wasi:keyvalue` bucket instead of `store`.
     #[arg(long, requires = "changes")]
     bucket: Option<String>,
+    #[command(flatten)]
+    past: PastFlags,
 }
 
 impl State {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         if !self.set.is_empty() || !self.delete.is_empty() {
             return self.edit(global);
+        }
+        if self.past.is_set() {
+            let rows = self.past_rows(global)?;
+            return global.output().print(&serde_json::to_value(&rows)?, || self.describe(&rows));
         }
         let client = global.client()?;
         let list = |summarize_sql| {
@@ -70,41 +80,77 @@ impl State {
             }
             response => response?,
         };
-        global.output().print(&response.json, || {
-            if response.value.rows.is_empty() && response.value.database.is_none() {
-                return "no rows\n".into();
-            }
-            let mut table =
-                Table::new(&[("BUCKET", Align::Left), ("KEY", Align::Left), ("VALUE", Align::Left)]);
-            for row in &response.value.rows {
-                table.row([
-                    row.bucket.clone().unwrap_or_default(),
-                    row.key.clone(),
-                    truncate(&row.value, VALUE_CHARS_MAX),
-                ]);
-            }
-            if let Some(DatabaseSummary { pages, bytes, .. }) = response.value.database {
-                let command = format!("shardloom sql {} {}", quote(&self.workload), quote(&self.key));
-                let summary = format!("SQL database, {bytes} bytes in {pages} page(s); see `{command}`");
-                table.row([sql_pages::BUCKET.to_owned(), String::new(), summary]);
-            }
-            let order = if self.reverse { "--reverse " } else { "" };
-            let next =
-                response.value.next.iter().map(|next| {
-                    format!("there may be more results; continue with {order}--after '{next}'\n")
-                });
-            table.to_string() + &next.collect::<String>()
-        })
+        global.output().print(&response.json, || self.describe(&response.value))
     }
-}
 
-impl State {
+    fn past_rows(&self, global: &Global) -> anyhow::Result<Rows> {
+        let mut page = Rows::default();
+        for row in self.past.read(global, &self.workload, &self.key)?.rows() {
+            let row = row?;
+            match (sql_pages::key_in_bucket(&row.key), split_bucket_and_key(&row.key)) {
+                (Some(sql_pages::HEAD_KEY), _) => {
+                    let head = Head::decode(&row.value)?;
+                    page.database = Some(DatabaseSummary {
+                        pages: head.page_count,
+                        bytes: u64::from(head.page_count) * sql_pages::PAGE_BYTES as u64,
+                        used_bytes: head.used_bytes(),
+                        stamp: format!("{:032x}", head.stamp),
+                    });
+                }
+                (None, Some((bucket, key))) => page.rows.push(Row {
+                    bucket: bucket.map(escape_bytes),
+                    key: escape_bytes(key),
+                    value: escape_bytes(&row.value),
+                }),
+                _ => {}
+            }
+        }
+        if self.reverse {
+            page.rows.reverse();
+        }
+        Ok(page)
+    }
+
+    fn describe(&self, page: &Rows) -> String {
+        if page.rows.is_empty() && page.database.is_none() {
+            return "no rows\n".into();
+        }
+        let mut table = Table::new(&[("BUCKET", Align::Left), ("KEY", Align::Left), ("VALUE", Align::Left)]);
+        for row in &page.rows {
+            table.row([
+                row.bucket.clone().unwrap_or_default(),
+                row.key.clone(),
+                truncate(&row.value, VALUE_CHARS_MAX),
+            ]);
+        }
+        if let Some(DatabaseSummary { bytes, used_bytes, .. }) = page.database {
+            // A node of an earlier release reports only the size of the file.
+            let bytes = if used_bytes > 0 { used_bytes } else { bytes };
+            let pages = bytes / sql_pages::PAGE_BYTES as u64;
+            let command = format!("shardloom sql {} {}", quote(&self.workload), quote(&self.key));
+            let summary = format!("SQL database, {bytes} bytes in {pages} page(s); see `{command}`");
+            table.row([sql_pages::BUCKET.to_owned(), String::new(), summary]);
+        }
+        let order = if self.reverse { "--reverse " } else { "" };
+        let next = page
+            .next
+            .iter()
+            .map(|next| format!("there may be more results; continue with {order}--after '{next}'\n"));
+        table.to_string() + &next.collect::<String>()
+    }
+
     fn edit(self, global: &Global) -> anyhow::Result<()> {
         let row = |key, value| RowChange { bucket: self.bucket.clone(), key, value };
         let set = self.set.iter().map(|(key, value)| row(key.clone(), Some(value.clone())));
         let deletions = self.delete.iter().map(|key| row(key.clone(), None));
         let request = RowPatch { key: self.key.clone(), changes: set.chain(deletions).collect() };
         let response = global.client()?.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
-        global.output().print(&response.json, || format!("changed {} row(s)\n", response.value.changes))
+        global.output().print(&response.json, || {
+            format!(
+                "changed {} row(s)\n{}",
+                response.value.changes,
+                undo_hint(&self.workload, &self.key, response.value.restore_point)
+            )
+        })
     }
 }

@@ -129,6 +129,11 @@ impl ServedState {
         self.damaged_reads.load(Ordering::Relaxed)
     }
 
+    /// Whether the disk accepts only batches that free space.
+    pub fn is_disk_full(&self) -> bool {
+        self.db.space().is_full()
+    }
+
     /// Returns the shard, and the epoch in which it is served.
     pub fn at(&self) -> ShardEpoch {
         self.shard_epoch

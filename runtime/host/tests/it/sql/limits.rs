@@ -53,8 +53,8 @@ async fn batch_bytes() {
 }
 
 #[tokio::test]
-async fn pages_per_call() {
-    assert_exceeds(relaxed_limits(), &insert_pages(7_000), "pages per call").await;
+async fn buffered_pages() {
+    assert_exceeds(relaxed_limits(), &insert_pages(9_000), "split the work").await;
 }
 
 #[tokio::test]
@@ -162,4 +162,62 @@ async fn limit_does_not_undo_an_earlier_commit() {
     let exceed = attempt(&format!("{}; COMMIT", insert_pages(30)));
     assert_names_limit(&runner.call("ada", json!([commit_and_begin, exceed])).await[1], "batch_bytes");
     runner.assert_stored("ada", NAMES, json!([["committed"]])).await;
+}
+
+#[tokio::test]
+async fn table_larger_than_the_memory_is_dropped_or_rolled_back() {
+    for removal in ["DROP TABLE t", "DELETE FROM t", "DELETE FROM t WHERE name = 'large'"] {
+        let mut runner = SqlRunner::new(&[SCHEMA]).await;
+        runner.call("ada", json!([insert_pages(3_000)])).await;
+        runner.set_limits(Limits { memory_bytes: 8 << 20, batch_bytes: 1 << 20, ..relaxed_limits() });
+        let before = runner.state.rows();
+        runner.call("ada", json!(["BEGIN", insert("lost"), removal, "ROLLBACK"])).await;
+        assert!(runner.state.rows() == before, "{removal} was not rolled back");
+        runner
+            .call("ada", json!(["BEGIN", insert("large"), "SAVEPOINT a", removal, "ROLLBACK TO a", "COMMIT"]))
+            .await;
+        runner.assert_stored("ada", "SELECT count(*) FROM t", json!([[3_001]])).await;
+        runner.call("ada", json!([removal])).await;
+        assert!(runner.state.rows().len() < 10, "{removal} left its pages");
+        runner.assert_stored("ada", "SELECT 1", json!([[1]])).await;
+    }
+}
+
+#[tokio::test]
+async fn migration_does_not_block_a_full_quota() {
+    for limits in
+        [Limits { state_bytes: 1, ..relaxed_limits() }, Limits { object_bytes: Some(1), ..relaxed_limits() }]
+    {
+        let mut runner = SqlRunner::new(&[SCHEMA]).await;
+        runner.call("ada", json!([insert_pages(20)])).await;
+        runner.deploy(&[
+            SCHEMA,
+            "CREATE VIRTUAL TABLE search USING fts5(name); INSERT INTO search SELECT name FROM t",
+        ]);
+        runner.set_limits(limits);
+        assert_names_limit(&runner.call("ada", json!([NAMES, attempt(&insert_pages(2))])).await[1], "_bytes");
+        runner
+            .call("ada", json!(["DELETE FROM search WHERE rowid = 1", "DELETE FROM t WHERE rowid = 1"]))
+            .await;
+        assert_names_limit(&runner.call("new", json!([attempt(NAMES)])).await[0], "_bytes");
+    }
+}
+
+#[tokio::test]
+async fn temporary_tables_outlast_a_limit() {
+    let mut runner = SqlRunner::new(&[SCHEMA]).await;
+    runner.set_limits(Limits { batch_bytes: 100_000, ..relaxed_limits() });
+    let scripts =
+        [30, 9_000].map(insert_pages).map(|sql| [format!("BEGIN; CREATE TABLE lost(a); {sql}; COMMIT"), sql]);
+    for (number, script) in scripts.concat().iter().enumerate() {
+        let key = number.to_string();
+        let steps = json!([
+            "CREATE TEMP TABLE names AS SELECT 'temporary' AS name",
+            insert("before"),
+            attempt(script),
+            "CREATE TABLE lost(b); INSERT INTO t SELECT name, randomblob(9000) FROM names",
+        ]);
+        assert_names_limit(&runner.call(&key, steps).await[2], "batch_bytes");
+        runner.assert_stored(&key, NAMES, json!([["before"], ["temporary"]])).await;
+    }
 }

@@ -204,3 +204,10 @@ async fn timeout_starts_a_backoff_until_an_input_changes() {
     runner.deploy(&[CREATE, ADD_STATE]);
     runner.call("ada", json!([SELECT])).await;
 }
+
+#[tokio::test]
+async fn settings_of_a_migration_end_with_it() {
+    let mut runner =
+        SqlRunner::new(&["CREATE TABLE t(a CHECK (a > 0)); PRAGMA ignore_check_constraints = ON"]).await;
+    assert!(runner.call_err("ada", json!(["INSERT INTO t VALUES (0)"])).await.contains("CHECK"));
+}

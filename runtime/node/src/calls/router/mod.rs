@@ -592,6 +592,7 @@ async fn dispatch(
         reply,
         queued_at: std::time::Instant::now(),
         guest_finished_at: OnceLock::new(),
+        restore_point: OnceLock::new(),
     };
     let _cancel_guard = CancelOnDrop(&cancel_handle);
     if slots.submit(shard, &name, queued_call) == Err(QueueFull) {

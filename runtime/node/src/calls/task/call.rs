@@ -51,6 +51,8 @@ pub struct QueuedCall {
     pub queued_at: Instant,
     /// When the guest finished.
     pub guest_finished_at: OnceLock<Instant>,
+    /// The restore point that an operator's edit has started.
+    pub restore_point: OnceLock<u64>,
 }
 
 impl QueuedCall {

@@ -1,10 +1,12 @@
 //! Executes the [erasure](shardloom_objects::erasure) of an object.
 
+use bytes::Bytes;
 use std::time::Instant;
 
 use shardloom_host::Write;
 use shardloom_objects::erasure::{self, Erasure};
 use shardloom_objects::feed::{self, FeedChange};
+use shardloom_objects::history::Head;
 use shardloom_objects::replies;
 use shardloom_protocol::call::GuestReply;
 use shardloom_protocol::live::ObjectName;
@@ -12,7 +14,7 @@ use shardloom_protocol::live::ObjectName;
 use super::call::{AuthorizedCall, CallContext};
 use super::reply::CallCompletion;
 use super::reply::empty_reply;
-use super::write::CallChanges;
+use super::write::{CallChanges, HistoryMode};
 use crate::calls::outcome::CallOutcome;
 use crate::cluster::state::ShardWriteError;
 
@@ -45,7 +47,10 @@ impl AuthorizedCall<'_> {
         if let Some(rejection) = self.reject_shard_scope() {
             return rejection;
         }
-        let reply = match erasure::has_data(&*self.handle.view, key) {
+        let view = &*self.handle.view;
+        let reply = match erasure::has_data(view, key)
+            .and_then(|has_data| Ok(has_data || Head::read(view, key)?.is_some()))
+        {
             Ok(has_data) => GuestReply { body: has_data.to_string().into(), ..empty_reply() },
             Err(error) => return self.read_failure(error),
         };
@@ -88,6 +93,10 @@ async fn run_steps(
         .records
         .erased
         .push(ObjectName { workload: cx.call.workload.name.clone(), key: key.to_owned() });
+    let mut cursor = Bytes::new();
+    while has_time() && cx.handle.prune_history(key, None, &mut cursor).await? {
+        cx.wait_for_commit(cx.handle.state.last_write_position()).await?;
+    }
     while has_time() && feed::has_rows_to_purge(&*cx.handle.view, key)? {
         cx.wait_for_commit(cx.handle.state.last_write_position()).await?;
         let changes =
@@ -103,6 +112,7 @@ async fn run_steps(
         let changes = CallChanges {
             writes: shared_rows.track_change(&*cx.handle.view, step)?,
             is_internal_write: true,
+            history: HistoryMode::Skip,
             ..CallChanges::default()
         };
         cx.write(changes, &empty_reply()).await.inspect_err(|_| shared_rows.invalidate_counts())?;

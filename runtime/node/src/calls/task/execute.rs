@@ -10,6 +10,7 @@ use shardloom_objects::replies::IdempotentCall;
 use shardloom_objects::sockets::{self, NewSocket};
 use shardloom_protocol::call::{CALLER, GuestReply, GuestRequest};
 use shardloom_protocol::live::SocketHook;
+use shardloom_protocol::objects::ObjectCommand;
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::AllRules;
 
@@ -75,6 +76,7 @@ impl ShardTask {
         if let Some(query_guard) = &cx.call.query {
             return match &input.kind {
                 CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
+                CallKind::Command(command) => Box::pin(self.run_command(cx, command)).await,
                 _ => Box::pin(self.run_query(cx, &request, &query_guard.object)).await,
             };
         }
@@ -116,9 +118,21 @@ impl ShardTask {
             CallKind::Restore(request) => Box::pin(cx.restore(request)).await,
             CallKind::Erase => Box::pin(cx.erase()).await,
             CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
+            CallKind::Command(command) => Box::pin(self.run_command(cx, command)).await,
             CallKind::Message(command) => Box::pin(cx.change_message(**command)).await,
             CallKind::Deliver(delivery) => Box::pin(cx.deliver(delivery)).await,
             CallKind::Send => Box::pin(cx.send(&request, idempotent)).await,
+        }
+    }
+
+    async fn run_command(&mut self, cx: &AuthorizedCall<'_>, command: &ObjectCommand) -> CallCompletion {
+        if let Some(rejection) = cx.reject_shard_scope() {
+            return rejection;
+        }
+        match command {
+            ObjectCommand::Migrate(command) => self.migrate(cx, command).await,
+            ObjectCommand::ListRestorePoints => cx.list_restore_points().await,
+            ObjectCommand::ReadPast(request) => cx.read_past(request).await,
         }
     }
 

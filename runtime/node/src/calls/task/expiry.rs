@@ -10,7 +10,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use super::call::CallContext;
 use super::query_lock::{ObjectLock, RunningCallGuard};
 use super::reply::empty_reply;
-use super::write::CallChanges;
+use super::write::{CallChanges, HistoryMode};
 use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 
@@ -64,7 +64,12 @@ async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {
         }
         let expiry_watermark = step.expiry_watermark;
         let writes = if allow_partial_sweep { step.into_writes() } else { step.removals };
-        let changes = CallChanges { writes, is_internal_write: true, ..CallChanges::default() };
+        let changes = CallChanges {
+            writes,
+            is_internal_write: true,
+            history: HistoryMode::Skip,
+            ..CallChanges::default()
+        };
         cx.write(changes, &empty_reply()).await?;
         if allow_partial_sweep {
             return Ok(expiry_watermark);

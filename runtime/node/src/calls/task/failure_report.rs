@@ -122,7 +122,8 @@ impl ShardTask {
     ) -> Option<Box<FailureReport>> {
         let context = self.failure_context.take();
         // A failure of an operator's statement is not the version's, and must not roll back a canary.
-        let is_error = is_version_error(outcome)? && !matches!(input.kind, CallKind::Sql(_));
+        let is_error =
+            is_version_error(outcome)? && !matches!(input.kind, CallKind::Sql(_) | CallKind::Command(_));
         let is_late = is_late && matches!(input.kind, CallKind::Call);
         if !is_error && !is_late && context.as_ref().is_none_or(|context| context.failed_attempt.is_none()) {
             return None;

@@ -7,11 +7,11 @@
 //! | topic | modules |
 //! |---|---|
 //! | other kinds of calls with a guest | `streamed`, `query`, `timer`, `messages` |
-//! | calls without a guest | `row_edits`, `sql`, `staged_restore`, `erasure`, `expiry`, `closed_sockets` |
+//! | calls without a guest | `row_edits`, `sql`, `migrate`, `staged_restore`, `erasure`, `expiry`, `closed_sockets` |
 //! | waiting calls | [`abort`] for interrupts and lost epochs, `parking` |
 //! | deduplication | [`earlier_attempts`] |
 //! | instances | the pool of [`instances`], `residents`; `request_gate` holds back outgoing requests |
-//! | writes | `large_values`, `placement_guard`, and the [`query_lock`] |
+//! | writes | `history`, `large_values`, `page_patch`, `placement_guard`, and the [`query_lock`] |
 //! | statistics | `failure_report`, [`commit_latency`] |
 
 pub mod abort;
@@ -25,9 +25,12 @@ mod expiry;
 mod failure_report;
 mod feed_rows;
 pub mod gate;
+mod history;
 pub mod instances;
 mod large_values;
 mod messages;
+mod migrate;
+mod page_patch;
 mod parking;
 mod placement_guard;
 mod query;
@@ -64,6 +67,7 @@ use self::erasure::ErasureProgress;
 pub use self::erasure::ROWS_DELETED_HEADER;
 use self::failure_report::FailureContext;
 use self::gate::{GatedReply, LogEffect, OutputGate};
+pub use self::history::RESTORE_POINT_HEADER;
 use self::instances::InstancePool;
 use self::query_lock::ObjectLocks;
 use self::reply::CallCompletion;
@@ -349,6 +353,14 @@ impl ShardTask {
                 tracker.recorder.record_erasure(&input.request.key);
                 self.load.forget(&workload.name, &input.request.key);
             }
+        }
+        if log_effect == LogEffect::Appended && !call.is_enqueue && handle.is_patching(cx.key()) == Ok(true) {
+            released_count += gate.release_while(Box::pin(cx.apply_patch()).as_mut()).await.1;
+        }
+        if let (Some(point), CallOutcome::Ran { answer: Ok(reply), .. }) =
+            (call.restore_point.get(), &mut outcome)
+        {
+            reply.headers.push((RESTORE_POINT_HEADER.to_owned(), point.to_string()));
         }
         self.gate = gate;
         if let CallOutcome::Ran { answer, .. } = &outcome {

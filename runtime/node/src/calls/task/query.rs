@@ -66,7 +66,7 @@ impl ShardTask {
             Ok(warm) => warm,
             Err(problem) => return cx.fail(problem),
         };
-        let _read_guard = object.read().await;
+        let _read_guard = cx.lock_for_query(object).await;
         let view = match query_view(cx.handle, workload.spec.state_scope, &request.key) {
             Ok(view) => view,
             Err(error) => return complete_with_error(error),
@@ -114,7 +114,7 @@ impl AuthorizedCall<'_> {
         let _head_guard = object.lock_feed_head().await;
         let head = match feed::head(view, key)? {
             Some(head) => head,
-            None if self.handle.state.bytes(&self.handle.namespace) > feed_quota(&self.call.workload) => {
+            None if self.handle.view.bytes_without_history() > feed_quota(&self.call.workload) => {
                 return Err(ShardWriteError::Busy(
                     "too many objects on this shard have feeds: raise the workload's state_bytes".into(),
                 ));

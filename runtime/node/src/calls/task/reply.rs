@@ -1,5 +1,6 @@
 //! Derives a call's outcome from its guest's result and the result of its write.
 
+use serde::Serialize;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -108,6 +109,14 @@ impl CallContext<'_> {
         }
     }
 
+    /// Completes an operator's read.
+    pub(super) fn complete_with_value(&self, value: &impl Serialize) -> CallCompletion {
+        match encoded_reply(value) {
+            Ok(reply) => self.complete(self.check_not_deleted(Ok(LogEffect::Unchanged)), Ok(Ok(reply))),
+            Err(error) => self.read_failure(error),
+        }
+    }
+
     /// Fails a call that wrote nothing. The failure may depend on the state, so it waits for the commit.
     pub(super) fn fail(&self, problem: Problem) -> CallCompletion {
         CallCompletion { upto: self.handle.state.last_write_position(), ..self.reject(problem) }
@@ -153,4 +162,10 @@ pub fn state_deleted_problem(name: &str) -> Problem {
 /// Returns the reply for a call that ran no guest.
 pub(super) fn empty_reply() -> GuestReply {
     GuestReply { status: 200, headers: Vec::new(), body: Bytes::new() }
+}
+
+/// Returns a reply whose body is encoded with postcard.
+pub(super) fn encoded_reply(value: &impl Serialize) -> Result<GuestReply, StateError> {
+    let body = postcard::to_allocvec(value).map_err(|error| StateError::new(error.to_string()))?;
+    Ok(GuestReply { body: body.into(), ..empty_reply() })
 }

@@ -10,15 +10,15 @@ use shardloom_objects::feed::FeedChange;
 use shardloom_objects::object::scope_writes;
 use shardloom_objects::transaction::Transaction;
 use shardloom_objects::{erasure, sql_pages};
-use shardloom_protocol::call::{Executed, GuestFailure, GuestReply};
-use shardloom_protocol::sql::{SqlCommand, SqlReply, SqlValue};
+use shardloom_protocol::call::{Executed, GuestFailure};
+use shardloom_protocol::sql::{SqlCommand, SqlReply};
 use shardloom_protocol::workload::StateScope;
 
 use super::ShardTask;
 use super::call::AuthorizedCall;
 use super::gate::LogEffect;
 use super::query::query_view;
-use super::reply::{CallCompletion, empty_reply};
+use super::reply::{CallCompletion, encoded_reply};
 use super::write::CallChanges;
 use crate::cluster::state::ShardWriteError;
 use crate::guests;
@@ -56,6 +56,8 @@ struct StatementOutput {
     had_database: bool,
     /// Holds the quota reservation of the writes.
     _view: Arc<dyn StateView>,
+    /// Holds their part of the budget for buffers.
+    _session: SqlSession,
 }
 
 impl ShardTask {
@@ -74,7 +76,7 @@ impl ShardTask {
             () = cx.must_abort(&self.interrupts) => return cx.complete_aborted(),
         };
         let unchanged = || cx.check_not_deleted(Ok(LogEffect::Unchanged));
-        let StatementOutput { result, writes, had_database, _view } = match output {
+        let StatementOutput { result, writes, had_database, _view, _session } = match output {
             Ok(output) => output,
             Err(StatementError::Invalid(message)) => {
                 return cx.complete(unchanged(), Ok(Err(GuestFailure::Invalid(message))));
@@ -83,14 +85,14 @@ impl ShardTask {
         };
         let reply = SqlReply {
             columns: result.columns,
-            rows: result.rows.into_iter().map(|row| row.into_iter().map(from_host).collect()).collect(),
+            rows: result.rows.into_iter().map(|row| row.into_iter().map(Into::into).collect()).collect(),
             changes: result.changes,
             is_changed: !writes.is_empty(),
             is_created: !writes.is_empty() && !had_database,
         };
-        let reply = match postcard::to_allocvec(&reply) {
-            Ok(body) => GuestReply { body: body.into(), ..empty_reply() },
-            Err(error) => return cx.fail(Problem::new(Code::Internal, error.to_string())),
+        let reply = match encoded_reply(&reply) {
+            Ok(reply) => reply,
+            Err(error) => return cx.read_failure(error),
         };
         let write_result = match cx.input.reserve_reply(&reply) {
             Ok(()) if writes.is_empty() => Ok(LogEffect::Unchanged),
@@ -122,10 +124,12 @@ impl AuthorizedCall<'_> {
             Ok((view, has_database))
         };
         // The node may have to compile SQLite. Do that neither for a mistyped key, nor under the lock.
-        open_view()?;
-        let engine = self.sql_engine().await?;
+        if !self.handle.is_patching(self.key())? {
+            open_view()?;
+        }
+        let engine = self.sql_engine().await.map_err(StatementError::Failed)?;
         let _read_guard = match &self.call.query {
-            Some(query_guard) => Some(query_guard.object.read().await),
+            Some(query_guard) => Some(self.lock_for_query(&query_guard.object).await),
             None => None,
         };
         let (view, had_database) = open_view()?;
@@ -136,16 +140,23 @@ impl AuthorizedCall<'_> {
         let deadline =
             self.call.deadline.min(Instant::now() + Duration::from_millis(command.timeout_ms.into()));
         let call = SqlCall { key: self.key(), is_read_only: !command.is_write, deadline };
-        let values = command.values.iter().cloned().map(to_host).collect();
+        let values = command.values.iter().cloned().map(Into::into).collect();
         let statement = Statement {
             text: host::with_line_feeds(&command.statement),
             values,
             names: command.names.clone(),
         };
         let mark_error = |error| StateError::new(format!("{error}"));
-        let needs_mark =
-            command.is_write && host::needs_import_mark(&transaction, self.key()).map_err(mark_error)?;
-        let result = match session.execute(&mut transaction, call, &statement).await {
+        let needs_mark = command.is_write && host::needs_import_mark(&transaction).map_err(mark_error)?;
+        let result = if !command.is_write {
+            session.execute(&mut transaction, call, &statement).await
+        } else if had_database || !statement.values.is_empty() || !host::is_dump(&statement.text) {
+            session.execute_script(&mut transaction, call, &statement).await
+        } else {
+            let check = session.load_dump(&mut transaction, call, &statement.text).await;
+            check.map(|check| check.and_then(|check| check.violation.map_or(Ok(check.result), Err)))
+        };
+        let result = match result {
             Ok(Ok(result)) => result,
             Ok(Err(error)) if !had_database && error.message.starts_with("no such table") => {
                 let message = format!("{}; {}", describe(&error, command), self.explain_missing_database()?);
@@ -160,22 +171,20 @@ impl AuthorizedCall<'_> {
             return Err(StatementError::Invalid(message.to_owned()));
         }
         if needs_mark {
-            host::write_import_mark(&mut transaction, self.key()).map_err(mark_error)?;
+            host::write_import_mark(&mut transaction).map_err(mark_error)?;
         }
         let writes = if command.is_write { transaction.into_writes() } else { Vec::new() };
-        Ok(StatementOutput { result, writes, had_database, _view: view })
+        Ok(StatementOutput { result, writes, had_database, _view: view, _session: session })
     }
 
-    async fn sql_engine(&self) -> Result<SqlEngine, StatementError> {
+    pub(super) async fn sql_engine(&self) -> Result<SqlEngine, Problem> {
         let engine = self.services.guests.host().sql_engine().await.map_err(|error| {
             let detail = format!("the shard's owner, node {}, cannot run SQL: {error}", self.services.node);
-            StatementError::Failed(Problem::new(Code::ShardUnavailable, detail))
+            Problem::new(Code::ShardUnavailable, detail)
         })?;
         if Instant::now() >= self.call.deadline {
             let detail = "the deadline passed while the shard's owner was compiling SQLite";
-            return Err(StatementError::Failed(
-                Problem::new(Code::DeadlineExceeded, detail).executed(Executed::No),
-            ));
+            return Err(Problem::new(Code::DeadlineExceeded, detail).executed(Executed::No));
         }
         Ok(engine)
     }
@@ -232,25 +241,5 @@ fn from_call_error(error: &CallError, command: &SqlCommand) -> StatementError {
         _ => StatementError::Failed(
             Problem::new(Code::Internal, error.to_string()).executed(Executed::RolledBack),
         ),
-    }
-}
-
-fn to_host(value: SqlValue) -> host::SqlValue {
-    match value {
-        SqlValue::Null => host::SqlValue::Null,
-        SqlValue::Integer(integer) => host::SqlValue::Integer(integer),
-        SqlValue::Real(real) => host::SqlValue::Real(real),
-        SqlValue::Text(text) => host::SqlValue::Text(text),
-        SqlValue::Blob(bytes) => host::SqlValue::Blob(bytes),
-    }
-}
-
-fn from_host(value: host::SqlValue) -> SqlValue {
-    match value {
-        host::SqlValue::Null => SqlValue::Null,
-        host::SqlValue::Integer(integer) => SqlValue::Integer(integer),
-        host::SqlValue::Real(real) => SqlValue::Real(real),
-        host::SqlValue::Text(text) => SqlValue::Text(text),
-        host::SqlValue::Blob(bytes) => SqlValue::Blob(bytes),
     }
 }

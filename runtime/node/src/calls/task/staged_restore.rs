@@ -17,7 +17,7 @@ use super::call::{AuthorizedCall, CallContext};
 use super::erasure::idempotency_record_writes;
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
-use super::write::CallChanges;
+use super::write::{CallChanges, HistoryMode};
 use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 use crate::guests;
@@ -99,6 +99,16 @@ impl AuthorizedCall<'_> {
                 self.wait_for_commit(self.handle.state.last_write_position()).await?;
                 // Only a commit changes the object, so only a commit counts as executed.
                 let mut changes = CallChanges { is_internal_write: !is_commit, ..staging_changes(writes) };
+                if is_commit {
+                    changes.history = HistoryMode::Commit;
+                }
+                if let RestoreAction::Commit { mode: CommitMode::Rewind { history, force }, .. } =
+                    request.action
+                    && let Some(reason) =
+                        self.check_rewind(history, force).await.map_err(RestoreError::State)?
+                {
+                    return Err(RestoreError::Rewind(reason).into());
+                }
                 let if_absent =
                     matches!(request.action, RestoreAction::Commit { mode: CommitMode::IfAbsent, .. });
                 if if_absent {
@@ -161,7 +171,7 @@ pub(super) fn check_inbox_open(view: &dyn StateView, key: &str) -> Result<(), Sh
 }
 
 /// Runs the next step of the object's restore. Returns whether there was one.
-async fn run_step(cx: &CallContext<'_>) -> Result<bool, ShardWriteError> {
+pub(super) async fn run_step(cx: &CallContext<'_>) -> Result<bool, ShardWriteError> {
     // Wait for the commit, so that other calls on the shard queue behind at most one step.
     cx.wait_for_commit(cx.handle.state.last_write_position()).await?;
     if Instant::now() >= cx.call.deadline {
@@ -190,8 +200,13 @@ async fn run_step(cx: &CallContext<'_>) -> Result<bool, ShardWriteError> {
 
 /// Returns changes that are logged under the lock on shared rows. The lock orders a commit with arriving
 /// messages, and keeps staged rows unchanged while they are counted.
-fn staging_changes<'a>(writes: Vec<Write>) -> CallChanges<'a> {
-    let mut changes = CallChanges { writes, is_internal_write: true, ..CallChanges::default() };
+pub(super) fn staging_changes<'a>(writes: Vec<Write>) -> CallChanges<'a> {
+    let mut changes = CallChanges {
+        writes,
+        is_internal_write: true,
+        history: HistoryMode::Switch,
+        ..CallChanges::default()
+    };
     changes.shared = Some(Box::new(|_, _| Ok(Vec::new())));
     changes
 }

@@ -185,6 +185,7 @@ impl ShardTask {
 
     /// Retains a call's instance for the next call, if it is reusable.
     pub(super) fn retain_instance(&mut self, workload: &Workload, warm: WarmInstance, is_written: bool) {
+        warm.instance.release_buffers();
         let is_reusable =
             is_written && !warm.is_outdated && !warm.instance.is_dead() && workload.reuses_instances();
         let needs_recycling = is_reusable && warm.needs_recycling();

@@ -22,7 +22,7 @@ use super::operations::summarize;
 use super::{certificates, plans};
 use crate::cluster::{builds, tolerance};
 use crate::ingress::admin_request::{AdminRequest, redact_values};
-use crate::objects::{messages, timers};
+use crate::objects::{history, messages, timers};
 use crate::operate::backup::restore;
 use crate::operate::operations;
 use crate::operate::status::damaged_replicas::DamagedReplicas;
@@ -57,6 +57,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         timers,
         messages,
         state_limit_warnings,
+        history_warnings,
         skew_warnings,
         damaged,
     ) = tokio::join!(
@@ -70,6 +71,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         timers::warnings::collect(&server, &view),
         messages::warnings::collect(&server, &view),
         state_limit::collect_warnings(&server, &view),
+        history::collect_warnings(&server, &view),
         skew::collect_warnings(&server, &view),
         DamagedReplicas::collect(&server, &view)
     );
@@ -85,6 +87,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         .chain(timers)
         .chain(messages.iter().map(|warning| request.redact_keys(warning)))
         .chain(state_limit_warnings)
+        .chain(history_warnings)
         .chain(skew_warnings)
         .chain(store_limits::warnings(view.this_node, &server.cluster.figures()))
         .chain(server.certificate.warning(&view));

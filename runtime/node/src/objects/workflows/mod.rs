@@ -102,7 +102,7 @@ pub async fn list(
         let names = WorkflowStatus::OF_RUNS.map(WorkflowStatus::name).join(", ");
         return Err(Problem::new(Code::BadRequest, format!("`status` must be one of {names}")));
     }
-    let objects = ObjectListQuery { prefix, after, limit: Some(PAGE_ROWS_MAX) };
+    let objects = ObjectListQuery { prefix, after, limit: Some(PAGE_ROWS_MAX), ..ObjectListQuery::default() };
     let objects = inspect::list(server, workload, objects).await?;
     let (stalls, unknown_shards) = &dead_letters(server, workload, &objects.objects).await?;
     let unknown_shards = objects.unknown_shards.max(*unknown_shards);

@@ -18,6 +18,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use shardloom_control::features;
 use shardloom_objects::feed::is_feed_row;
+use shardloom_objects::history::is_history_row;
 use shardloom_protocol::peer::rpc::{self, Rpc};
 use shardloom_protocol::peer::{ReadShard, ShardPart, TransferError};
 use shardloom_protocol::shard_file::{
@@ -96,7 +97,7 @@ pub async fn read_local(server: &NodeServer, request: ReadShard) -> Result<Shard
 
 /// Returns whether a row belongs in a backup.
 pub fn is_included(row: &StateRow) -> bool {
-    !is_internal(row) && !row.split_key().is_ok_and(|(_, key)| is_feed_row(&key))
+    !is_internal(row) && !row.split_key().is_ok_and(|(_, key)| is_feed_row(&key) || is_history_row(&key))
 }
 
 /// Returns whether a row belongs to an internal workload.

@@ -5,7 +5,9 @@ pub mod activation;
 pub mod commit;
 pub mod comparison;
 pub mod differences;
+mod history;
 pub mod labels;
+pub mod migrations;
 pub mod removed_methods;
 pub mod sample_keys;
 mod skipped_nodes;
@@ -144,6 +146,7 @@ pub async fn deploy(
     if function == FunctionChoice::Inherited {
         spec.shard_function = usage::current_placement(&view, name).and_then(|now| now.shard_function);
     }
+    spec.history_seconds = history::resolve(server, name, &spec, rollout)?;
     let no_labels = Labels::new();
     let has_labels = *view.required_labels.get(name).unwrap_or(&no_labels) == labels;
     let identical_version = current.and_then(|current| same_version(current, &spec, has_labels, rollout));
@@ -172,6 +175,7 @@ pub async fn deploy(
     }
 
     if let Some(current) = current {
+        notes.extend(migrations::check(server, current, &spec).await?);
         notes.extend(removed_methods::warnings(server, current, &spec).await);
     }
     let command = match rollout {
@@ -417,6 +421,9 @@ async fn check_compatibility(
             let message = |message| format!("cannot deploy {name}, which uses `{interface}`: {message}");
             is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
         }
+    }
+    if spec.limits.object_bytes.is_some() && spec.state_scope == StateScope::Shard {
+        return bad_request(format!("{name}: the limit object_bytes requires --state-scope object"));
     }
     if !spec.read_only.is_empty() && spec.state_scope == StateScope::Shard {
         return bad_request(format!("{name}: --read-only requires --state-scope object"));

@@ -1,6 +1,7 @@
 //! Finds out whether a workload has state on any shard. A deploy must know this before it changes key
 //! placement.
 
+use shardloom_objects::rows::HISTORY_HEADS;
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -274,6 +275,8 @@ pub async fn local_sizes(server: &NodeServer, name: &str) -> Vec<(ShardId, u64)>
 /// calls of one workload overlapped.
 fn local_size(server: &NodeServer, shard: ShardId, name: &str) -> Option<u64> {
     let state = server.cluster.state(shard, server.cluster.serving_epoch(shard)?)?;
-    let first = state.scan(name, &[], None, 1, 0).ok()?;
+    let mut first = state.scan(name, &[], None, 2, usize::MAX).ok()?;
+    // The row that turns history on belongs to no key.
+    first.retain(|(row, _)| row[..] != HISTORY_HEADS);
     Some(if first.is_empty() { 0 } else { state.bytes(name).max(1) })
 }

@@ -35,7 +35,11 @@ pub fn local_fullest(server: &NodeServer) -> Vec<FullestShard> {
         state.namespaces().into_iter().filter_map(move |workload| {
             let bytes_max =
                 guests::limits(&view.workloads.get(&workload)?.on_shard(shard).spec.limits).state_bytes;
-            Some(FullestShard { shard, bytes: state.bytes(&workload), bytes_max, workload })
+            let bytes = match view.workloads[&workload].spec.history_seconds {
+                Some(_) => server.router.state_handle(shard, &workload)?.view.bytes_without_history(),
+                None => state.bytes(&workload),
+            };
+            Some(FullestShard { shard, bytes, bytes_max, workload })
         })
     }))
 }
@@ -57,7 +61,8 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
             format!(
                 "{workload} uses {percent:.0}% of its {bytes_max}-byte state limit on shard {shard}. At the \
                  limit, its writes to that shard are rejected: redeploy it with a higher --limit state_bytes. \
-                 The percentage includes retained events and stored replies, which the limit excludes"
+                 The percentage includes retained events and stored replies, which the limit excludes. In object \
+                 scope, see `shardloom objects {workload} --largest`"
             )
         })
         .collect()

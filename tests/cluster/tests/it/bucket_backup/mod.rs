@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
+use shardloom_api::calendar::{format_utc, now_unix_ms};
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::s3::S3Server;
 use shardloom_harness::{ClusterOptions, bulk_rows, until};
@@ -94,6 +95,28 @@ fn number(reply: &Value, field: &str) -> Result<u64> {
 
 fn location(backup: &Value) -> Result<&str> {
     backup["directory"].as_str().context("no location")
+}
+
+#[test]
+fn object_is_read_from_the_backup_before_a_time() -> Result<()> {
+    with_bucket(1, |operator| {
+        operator.cluster.deploy("kv", "kv", &["--state-scope", "object"])?;
+        let mut times = Vec::new();
+        for value in ["first", "second"] {
+            operator.run(&["state", "kv", "ada", "--set", &format!("row={value}")])?;
+            operator.run(&["backup", URL])?;
+            times.push((format_utc(now_unix_ms()), value));
+        }
+        for (time, value) in times {
+            ensure!(
+                operator.run(&["state", "kv", "ada", "--backup", URL, "--at", &time])?["rows"][0]["value"]
+                    == value
+            );
+            operator.run(&["restore", URL, "--workload=kv", "--key=ada", "--at", &time, "--as", value])?;
+            ensure!(operator.run(&["state", "kv", value])?["rows"][0]["value"] == value);
+        }
+        operator.fails(&["state", "kv", "ada", "--backup", URL, "--at=1h"], "the oldest available time is")
+    })
 }
 
 #[test]

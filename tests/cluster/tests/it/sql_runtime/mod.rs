@@ -1,6 +1,9 @@
 //! SQL on real nodes. The host's tests cover the cases that need no cluster.
 
+mod history;
+mod imports;
 mod largest_call;
+mod tenants;
 mod versions;
 
 use std::time::Duration;
@@ -16,6 +19,9 @@ use crate::upgrades::wait_for_latest_format_level;
 
 /// The timeout of a call that writes 16 MiB on a busy machine.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
+
+const TABLE: &str = "CREATE TABLE t(id INTEGER PRIMARY KEY AUTOINCREMENT, data)";
+const COUNT: &str = "SELECT count(*) FROM t";
 
 /// Returns the options for a cluster in which every node stores every shard.
 fn options(nodes: usize) -> Result<ClusterOptions> {
@@ -47,6 +53,42 @@ fn check_rows(cluster: &Cluster, key: &str, method: &str, sql: &str, expected: V
     let results: Value = call(cluster, key, method, json!([sql]))?.ensure_ok()?.json()?;
     ensure!(results[0]["rows"] == expected, "{method} of {sql} on {key}: {results}, expected {expected}");
     Ok(())
+}
+
+fn cli_json(cluster: &Cluster, args: &[&str]) -> Result<Value> {
+    Ok(serde_json::from_str(&cluster.cli(&[args, &["--json"]].concat())?)?)
+}
+
+/// Checks that a command fails with this text, and returns its standard output.
+fn check_fails(cluster: &Cluster, args: &[&str], expected: &str) -> Result<Vec<u8>> {
+    let output = cluster.cli_output(args)?;
+    ensure!(
+        !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(expected),
+        "{args:?}: {output:?}"
+    );
+    Ok(output.stdout)
+}
+
+/// Checks the rows of an operator's statement on the state that `flags` select.
+fn check_past(cluster: &Cluster, key: &str, flags: &[&str], sql: &str, expected: Value) -> Result<()> {
+    let result = cli_json(cluster, &[&["sql", "w", key, sql], flags].concat())?;
+    ensure!(result["rows"] == expected, "{sql} with {flags:?}: {result}, expected {expected}");
+    Ok(())
+}
+
+/// Writes a file for a command, and returns its path.
+fn write_file(cluster: &Cluster, name: &str, contents: impl AsRef<[u8]>) -> Result<String> {
+    let path = cluster.directory().join(name);
+    std::fs::write(&path, contents)?;
+    Ok(path.display().to_string())
+}
+
+/// Returns a statement that adds rows of about one page each to `t`.
+fn insert_pages(count: usize) -> String {
+    format!(
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT {count}) \
+         INSERT INTO t(data) SELECT randomblob(4000) FROM n"
+    )
 }
 
 #[test]

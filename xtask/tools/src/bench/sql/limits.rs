@@ -61,10 +61,8 @@ fn largest_index(name: &str, value: &str) -> Result<()> {
             break error;
         }
         (rows, seconds) = (rows + INDEX_STEP_ROWS, started.elapsed().as_secs_f64());
-        // Freeing the pages changes a few more than building them.
-        if let Err(error) = database.execute("DROP INDEX by_value") {
-            break error.context("cannot drop the index");
-        }
+
+        database.execute("DROP INDEX by_value")?;
     };
     println!(
         "largest index on {name}: {rows} rows in {seconds:.1} s; {INDEX_STEP_ROWS} more fail: {error:#}"

@@ -5,13 +5,16 @@
 //! - [`calls`]: calls per second, compared with workerd and with [`native`] SQLite.
 //! - [`costs`]: replicated bytes, the time to open a database, and memory.
 //! - [`limits`]: the largest index build and the largest database.
+//! - [`tenants`]: a dry run and a rollout on many objects; [`history`]: the cost of restore points.
 
 mod calls;
 mod costs;
+mod history;
 mod limits;
 mod native;
 mod schema;
 mod server;
+mod tenants;
 mod workerd;
 
 use anyhow::Result;
@@ -45,6 +48,10 @@ enum Part {
     Costs,
     /// The largest index build and the largest database under the default limits.
     Limits,
+    /// A dry run and a rollout of a migration on 1,000 and 10,000 objects.
+    Tenants,
+    /// The write rate with history, and its size after a day.
+    History,
 }
 
 impl SqlBench {
@@ -55,6 +62,8 @@ impl SqlBench {
                 Part::Calls => calls::run(&self)?,
                 Part::Costs => costs::run(self.rows)?,
                 Part::Limits => limits::run()?,
+                Part::Tenants => [1_000, 10_000].into_iter().try_for_each(tenants::run)?,
+                Part::History => history::run(&self)?,
             }
         }
         Ok(())

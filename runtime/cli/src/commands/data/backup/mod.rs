@@ -222,6 +222,7 @@ pub(crate) fn write_backup(
         let guard = ConsistencyGuard::start(client, &target.location(), options.clone())?;
         let stored = guard.renew_during(|| {
             let mut manifest = save_shards(client, target, coverage, &guard)?;
+            manifest.finished_at_unix_ms = Some(shardloom_api::calendar::now_unix_ms());
             // Read the metadata after the shards: a component must be able to read state written by earlier
             // versions, but not by later ones.
             let mut names = workload_metadata(client)?;

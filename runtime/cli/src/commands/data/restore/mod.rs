@@ -7,7 +7,9 @@ mod full;
 mod object;
 pub(super) mod partial;
 pub(super) mod reshard;
+mod rewind;
 mod saved_object;
+pub(crate) mod selector;
 pub(super) mod steps;
 mod versions;
 
@@ -26,18 +28,20 @@ use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use super::backup::describe_partial;
 use crate::client::Client;
+use crate::commands::objects::past::{PastFlags, undo_hint};
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::{access_changes, operation_client, output};
 use full::{RestoreJob, abort};
 use reshard::FunctionOverride;
 use saved_object::SavedObject;
+use selector::ObjectSelector;
 use steps::VerifiedBackup;
 
 const PAUSED_UNTIL_DEPLOYED: &str =
     "\ntimers and messages are paused: after you deploy a workload, run `shardloom resume WORKLOAD`";
 
-/// Restore a cluster, workload or object from a backup.
+/// Restore a cluster, workload or object from a backup, or an object from its history.
 ///
 /// The backup is validated before anything is written, and every restored row is read back and verified. All
 /// workloads then start at the same time. Their versions, canaries and required labels are also restored.
@@ -53,12 +57,17 @@ const PAUSED_UNTIL_DEPLOYED: &str =
 /// `--workload` replaces the state and versions of one workload, and `--key` replaces the state of one
 /// object. The rest of the cluster keeps serving. Writes made to that workload or object since the backup are
 /// lost, so take a new backup first.
+///
+/// Without a backup, `--at`, `--before-version` or `--point` rewinds the values, database and timers of one
+/// object. The command prints the restore point that undoes the rewind.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom restore ./backup-monday
   shardloom restore s3://acme-backups/production
   shardloom restore ./backup-monday --workload carts
   shardloom restore ./backup-monday --workload carts --key customer-7
+  shardloom restore --workload carts --key customer-7 --at 10m --as customer-7-copy
+  shardloom restore --workload carts --key customer-7 --before-version 12
   shardloom restore ./backup-monday --workload carts --shard-function carts=by-tenant.wasm
   shardloom restore ./backup-monday --no-deploy
   shardloom restore --abort")]
@@ -67,7 +76,7 @@ pub struct Restore {
     ///
     /// A backup in a bucket is first downloaded to `TMPDIR`. See `shardloom backup --help` for the
     /// credentials.
-    #[arg(value_name = "BACKUP", required_unless_present = "give_up")]
+    #[arg(value_name = "BACKUP", required_unless_present_any = ["give_up", "past"], conflicts_with_all = ["backup", "point", "before_version"])]
     directory: Option<PathBuf>,
     /// Restore only this workload, replacing its current state. Can be repeated.
     #[arg(long, value_name = "NAME")]
@@ -75,6 +84,14 @@ pub struct Restore {
     /// Restore only the object with this key, including its values, timers, messages and idempotency records.
     #[arg(long, requires = "workload")]
     key: Option<String>,
+    #[command(flatten)]
+    past: PastFlags,
+    /// Copy the object's values and database to this empty key, and leave the object itself unchanged.
+    #[arg(long = "as", value_name = "KEY", requires = "key")]
+    copy_key: Option<String>,
+    /// Rewind even if the history has no space for the current state, so that the rewind cannot be undone.
+    #[arg(long, requires = "key", conflicts_with_all = ["directory", "backup", "copy_key"])]
+    force: bool,
     /// Place the objects of a workload with another shard function. Can be repeated.
     ///
     /// FILE is a component, a project directory or `built-in`. The function applies to all restored versions
@@ -94,13 +111,34 @@ pub struct Restore {
     #[arg(long)]
     allow_partial: bool,
     /// Abort an interrupted restore, delete the data it restored, and release its locks.
-    #[arg(long = "abort", alias = "give-up", conflicts_with_all = ["directory", "no_deploy", "workload", "shard_function"])]
+    #[arg(long = "abort", alias = "give-up", conflicts_with_all = ["directory", "past", "no_deploy", "workload", "shard_function"])]
     give_up: bool,
 }
 
 impl Restore {
-    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+    pub(crate) fn run(mut self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
+        self.directory = self.directory.or(self.past.backup.take());
+        self.past.backup.clone_from(&self.directory);
+        if self.past.moment().is_some() || self.copy_key.is_some() {
+            let ([workload], Some(key)) = (&self.workload[..], &self.key) else {
+                bail!(
+                    "--at, --before-version, --point and --as restore one object: pass one --workload and --key"
+                );
+            };
+            if let Some(copy_key) = &self.copy_key {
+                return rewind::copy(global, &client, &self.past.read(global, workload, key)?, copy_key);
+            }
+            if self.directory.is_none() {
+                return rewind::rewind(
+                    global,
+                    &client,
+                    &self.past.read(global, workload, key)?,
+                    self.force,
+                    PromptMode::detect(self.yes),
+                );
+            }
+        }
         self.run_since(global, &client, &operation_client::list(&client)?)
     }
 
@@ -119,7 +157,13 @@ impl Restore {
         options.extend(self.allow_partial.then(|| "--allow-partial".to_owned()));
         // A whole restore goes into a new cluster, whose own scheduled backups are empty.
         let cluster = client.read(&STATUS)?.value.cluster_id;
-        let mut backup = VerifiedBackup::open(path, (!self.workload.is_empty()).then_some(&cluster))?;
+        let object = self.workload.first().zip(self.key.as_ref()).map(|(workload, key)| ObjectSelector {
+            workload,
+            key,
+            unix_ms: self.past.unix_ms(),
+        });
+        let mut backup =
+            VerifiedBackup::open_part(path, (!self.workload.is_empty()).then_some(&cluster), object)?;
         ensure!(
             !backup.manifest.is_partial() || self.allow_partial,
             "the backup is {}; nothing was changed. To restore it without their state, add --allow-partial",
@@ -181,11 +225,22 @@ impl Restore {
             backup,
             &client.read(&STATUS)?.value,
         )?;
-        object::replace(client, &saved)
+        let point = object::replace(client, &saved)
             .with_context(|| format!("cannot restore object {key:?} of {workload}"))?;
         let rows = saved.row_count;
-        let reply = json!({ "directory": backup.location.display().to_string(), "workload": workload, "key": key, "rows": rows });
-        global.output().print(&reply, || format!("restored object {key} of {workload} ({rows} row(s))"))
+        let reply = json!({
+            "directory": backup.location.display().to_string(),
+            "workload": workload,
+            "key": key,
+            "rows": rows,
+            "restore_point": point,
+        });
+        global.output().print(&reply, || {
+            format!(
+                "restored object {key} of {workload} ({rows} row(s))\n{}",
+                undo_hint(workload, key, point)
+            )
+        })
     }
 
     fn run_partial(

@@ -16,8 +16,9 @@ use crate::staged_object::{ObjectContents, PART_BYTES, StagedRestore, is_rejecti
 /// Prefix of the error with which builds of format level 9 reject messages and idempotency records.
 const LEVEL_9_REJECTION: &str = "these are not the values and timers of";
 
-/// Replaces the object's state: in one request if it is small, and otherwise in parts.
-pub(super) fn replace(client: &Client, object: &SavedObject<'_>) -> anyhow::Result<()> {
+/// Replaces the object's state: in one request if it is small, and otherwise in parts. Returns the restore
+/// point from before the change.
+pub(super) fn replace(client: &Client, object: &SavedObject<'_>) -> anyhow::Result<Option<u64>> {
     if object.bytes <= PART_BYTES {
         match replace_at_once(client, object) {
             // The rows to remove count too.
@@ -45,7 +46,7 @@ pub(super) fn replace(client: &Client, object: &SavedObject<'_>) -> anyhow::Resu
 
 /// Replaces the object's state in one request. Below format level 10, restores only values and timers, and
 /// prints a warning.
-fn replace_at_once(client: &Client, object: &SavedObject<'_>) -> anyhow::Result<()> {
+fn replace_at_once(client: &Client, object: &SavedObject<'_>) -> anyhow::Result<Option<u64>> {
     let (SavedObject { workload, key, .. }, mut rows) = (object, Vec::new());
     object.read(&mut |row| {
         rows.push(row);
@@ -65,28 +66,27 @@ fn replace_at_once(client: &Client, object: &SavedObject<'_>) -> anyhow::Result<
         response => response?,
     };
     // The count includes the marker only if the cluster has applied the shared rows.
-    if response <= rows.len() {
+    if response.changes <= rows.len() {
         output::print_stderr(
             "shardloom: warning: only values and timers were restored. The object's messages and \
              idempotency records are unchanged: upgrade all nodes to restore them too",
         );
     }
-    Ok(())
+    Ok(response.restore_point)
 }
 
-/// Returns the number of rows that the cluster has applied.
 fn send<'a>(
     client: &Client,
     workload: &str,
     key: &str,
     rows: impl IntoIterator<Item = &'a StateRow>,
-) -> anyhow::Result<usize> {
+) -> anyhow::Result<RowPatchResult> {
     let body = encode_rows(rows)?;
     ensure!(body.len() <= REPLACED_BYTES_MAX, too_large_message(body.len()));
     let request =
         OutgoingRequest::for_endpoint(&REPLACE, workload, &ObjectQuery { key: key.to_owned() }).body(&body);
     let request = request.header("content-type", REPLACE.request_content.media_type()).deadline(LONG_TIMEOUT);
-    Ok(client.send_json::<RowPatchResult>(request)?.value.changes)
+    Ok(client.send_json::<RowPatchResult>(request)?.value)
 }
 
 fn too_large_message(bytes: usize) -> String {

@@ -52,7 +52,8 @@ impl<'a> SavedObject<'a> {
         };
         let shards = backup.manifest.shards.iter().zip(&backup.contents);
         for (entry, _) in shards.filter(|(_, contents)| contents.names.contains(workload)) {
-            let Some(extract) = ObjectExtract::find(key, &|sink| object.read_shard(entry, sink))? else {
+            let Some(extract) = ObjectExtract::find(key, &|sink| read_shard(backup, workload, entry, sink))?
+            else {
                 continue;
             };
             // Resharding copies some idempotency records to shards that do not have the object.
@@ -77,28 +78,33 @@ impl<'a> SavedObject<'a> {
     pub(super) fn read(&self, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
         let mut in_flight = self.in_flight.clone();
         for (entry, extract) in &self.extracts {
-            extract.read(&|sink| self.read_shard(entry, sink), &mut |key, value| {
-                if RowKind::from_row(&key) != Some(RowKind::MessageMark) {
-                    return sink(StateRow { key, value });
-                }
-                in_flight.insert(key, value);
-                Ok(())
-            })?;
+            extract.read(
+                &|sink| read_shard(self.backup, self.workload, entry, sink),
+                &mut |key, value| {
+                    if RowKind::from_row(&key) != Some(RowKind::MessageMark) {
+                        return sink(StateRow { key, value });
+                    }
+                    in_flight.insert(key, value);
+                    Ok(())
+                },
+            )?;
         }
         let mut in_flight = Vec::from_iter(in_flight);
         let is_renamed = |sender: &str| self.moved.contains(sender) || self.moved.contains(self.workload);
         enqueue_in_flight(self.key, &mut in_flight, is_renamed);
         in_flight.into_iter().try_for_each(|(key, value)| sink(StateRow { key, value }))
     }
+}
 
-    fn read_shard(
-        &self,
-        entry: &ShardEntry,
-        sink: &mut extract_reader::RowSink<'_, anyhow::Error>,
-    ) -> anyhow::Result<()> {
-        self.backup.files.rows(entry, &mut |row| match row.split_key()? {
-            (name, key) if name == self.workload => sink(key, row.value.clone()),
-            _ => Ok(()),
-        })
-    }
+/// Passes a workload's rows on one shard to `sink`.
+pub(super) fn read_shard(
+    backup: &VerifiedBackup,
+    workload: &str,
+    entry: &ShardEntry,
+    sink: &mut extract_reader::RowSink<'_, anyhow::Error>,
+) -> anyhow::Result<()> {
+    backup.files.rows(entry, &mut |row| match row.split_key()? {
+        (name, key) if name == workload => sink(key, row.value.clone()),
+        _ => Ok(()),
+    })
 }

@@ -18,6 +18,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::shard_file::encode_rows;
 
+use super::selector::ObjectSelector;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::commands::data::buckets;
@@ -62,16 +63,43 @@ impl VerifiedBackup {
     /// Opens a backup in a directory or a bucket, and reads and verifies all its files. `own_cluster`
     /// decides between the backups of several clusters.
     pub(crate) fn open(location: &Path, own_cluster: Option<&str>) -> anyhow::Result<VerifiedBackup> {
+        VerifiedBackup::open_part(location, own_cluster, None)
+    }
+
+    /// Like [`VerifiedBackup::open`]. Given an object, it downloads and verifies only that object's shard.
+    pub(super) fn open_part(
+        location: &Path,
+        own_cluster: Option<&str>,
+        object: Option<ObjectSelector<'_>>,
+    ) -> anyhow::Result<VerifiedBackup> {
         let Some(url) = BucketUrl::detect(location)? else {
             let (directory, manifest, digest) = BackupDir::open(location)?;
             for warning in &manifest.salvage_warnings {
                 output::print_stderr(format!("shardloom: warning: this backup was salvaged: {warning}"));
             }
-            return VerifiedBackup::verify(location.to_owned(), Box::new(directory), manifest, digest);
+            let component = |digest| {
+                manifest
+                    .components
+                    .iter()
+                    .find(|entry| entry.sha256 == digest)
+                    .map(|entry| directory.component(entry))
+                    .transpose()
+            };
+            let shard = object.map_or(Ok(None), |object| object.find_shard(&manifest, component))?;
+            return VerifiedBackup::verify(location.to_owned(), Box::new(directory), manifest, digest, shard);
         };
         let bucket = buckets::open(&url)?;
-        let id = url.backup.map_or_else(|| catalog::select(&bucket, own_cluster), Ok)?;
-        let (index, digest) = download::find(&bucket, id)?;
+        let id = match (url.backup, object.and_then(|object| object.unix_ms)) {
+            (Some(id), _) => id,
+            (None, Some(time)) => catalog::select_before(&bucket, own_cluster, time)?,
+            (None, None) => catalog::select(&bucket, own_cluster)?,
+        };
+        let (mut index, digest) = download::find(&bucket, id)?;
+        let component = |digest| Ok(download::component(&bucket, &index, digest)?.map(Vec::from));
+        let shard = object.map_or(Ok(None), |object| object.find_shard(&index.manifest, component))?;
+        if let Some(shard) = shard {
+            download::narrow(&mut index, shard);
+        }
         let bar = progress::download(download::total_bytes(&index));
         let download_result = DownloadedBackup::fetch(&bucket, index, |bytes| bar.inc(bytes));
         bar.finish_and_clear();
@@ -81,6 +109,7 @@ impl VerifiedBackup {
             Box::new(files),
             manifest,
             digest,
+            shard,
         )
     }
 
@@ -100,17 +129,20 @@ impl VerifiedBackup {
         files: Box<dyn BackupFiles>,
         manifest: BackupManifest,
         digest: Digest,
+        only_shard: Option<u32>,
     ) -> anyhow::Result<VerifiedBackup> {
         let total = manifest.shards.len() + manifest.components.len();
         let bar = progress::count("files checked", total as u64);
-        for component in &manifest.components {
+        for component in manifest.components.iter().filter(|_| only_shard.is_none()) {
             files.component(component)?;
             bar.inc(1);
         }
         let contents = map_shards(&manifest.shards, |shard| {
-            files.check_shard(shard)?;
             let mut contents = ShardSummary::default();
-            files.rows(shard, &mut |row| contents.add(&row))?;
+            if only_shard.is_none_or(|only| only == shard.shard) {
+                files.check_shard(shard)?;
+                files.rows(shard, &mut |row| contents.add(&row))?;
+            }
             bar.inc(1);
             Ok(contents)
         })?;

@@ -92,7 +92,7 @@ pub(super) fn rejection_reply(rejection: &Rejection) -> LineBuilder {
         Rejection::Invalid(_) => "invalid",
         Rejection::NotGranted(_) => "refused",
         Rejection::TooLarge(_) => "too-large",
-        Rejection::Quota(_) => "quota-exceeded",
+        Rejection::Quota(_) | Rejection::ObjectQuota(_) => "quota-exceeded",
     };
     LineBuilder::new(kind).text(rejection)
 }

@@ -15,7 +15,9 @@ use shardloom_host::sql::clear_import_mark;
 use shardloom_objects::sql_pages::PAGE_BYTES;
 
 use super::file_header;
+use super::past_database;
 use crate::client::{ClientError, OutgoingRequest};
+use crate::commands::objects::past::PastFlags;
 use crate::global::Global;
 use crate::progress;
 
@@ -27,6 +29,7 @@ pub(super) struct Export {
     pub(super) key: String,
     pub(super) path: PathBuf,
     pub(super) may_replace: bool,
+    pub(super) past: PastFlags,
 }
 
 impl Export {
@@ -53,7 +56,11 @@ impl Export {
 
     /// Downloads the database as it was imported or written, and returns its size.
     fn download_unmarked(&self, global: &Global, file: &mut File) -> anyhow::Result<u64> {
-        let bytes = download(global, &self.workload, &self.key, file)?;
+        let bytes = if self.past.is_set() {
+            past_database::write(&self.past.read(global, &self.workload, &self.key)?, file)?
+        } else {
+            download(global, &self.workload, &self.key, file)?
+        };
         let mut first_page = [0; PAGE_BYTES];
         file.read_exact_at(&mut first_page, 0)?;
         clear_import_mark(&mut first_page);

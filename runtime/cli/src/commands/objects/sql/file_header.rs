@@ -31,10 +31,7 @@ pub(super) fn journals(database: &Path) -> impl Iterator<Item = PathBuf> {
 /// Returns the number of pages in a file of `file_bytes`, if it is complete and has an object's format.
 pub(super) fn check(first_page: &Page, file_bytes: u64) -> anyhow::Result<u32> {
     let word = |offset: usize| u32::from_be_bytes(std::array::from_fn(|index| first_page[offset + index]));
-    ensure!(
-        first_page.starts_with(MAGIC),
-        "it is not an SQLite database. To run a script, pass it on standard input with --write"
-    );
+    ensure!(first_page.starts_with(MAGIC), "it is not an SQLite database");
     ensure!(
         word(ENCODING_OFFSET) <= UTF_8,
         "its text is UTF-16; import a copy from `sqlite3 FILE .dump | sqlite3 copy.sqlite`"

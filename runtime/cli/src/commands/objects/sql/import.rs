@@ -1,20 +1,22 @@
-//! `shardloom sql --import`. The file's pages become the object's rows, in one atomic replacement.
+//! `shardloom sql --import`. The CLI builds and checks the database, and stores it in one atomic replacement.
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{BufReader, Read};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, bail, ensure};
 use serde_json::json;
 use shardloom_api::Code;
 use shardloom_api::objects::{ROWS, RowsQuery};
+use shardloom_api::text::escape_line;
 use shardloom_host::sql::{SqlValue, mark_applied_script, set_import_mark};
-use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
 use shardloom_protocol::objects::CommitMode;
 
-use super::file_header;
+use super::import_source::{Source, count_pages};
 use super::local_copy::{LocalCopy, read_stamp};
+use super::{csv_import, file_header, paste_hint};
 use crate::client::{Client, LONG_TIMEOUT};
+use crate::commands::objects::past::undo_hint;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::staged_object::is_rejection;
@@ -35,31 +37,90 @@ pub(super) struct Import {
     pub(super) replacement: Replacement,
     /// The number of migrations that the file already has.
     pub(super) applied: Option<u16>,
+    /// The table for a CSV file, and whether it may already have rows.
+    pub(super) table: Option<String>,
+    pub(super) append: bool,
 }
 
 impl Import {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let Import { workload, key, path, .. } = &self;
         let cannot_import = || format!("cannot import {}", path.display());
-        let page_count = count_pages(path).with_context(cannot_import)?;
+        let source = Source::read(path, self.table.as_deref()).with_context(cannot_import)?;
+        let is_csv = matches!(source, Source::Csv { .. });
+        ensure!(
+            is_csv || !self.append && self.table.is_none(),
+            "--table and --append apply only to CSV files"
+        );
         let client = global.client()?;
-        let (mode, loss) = self.plan(&client)?;
+        let extends = is_csv && self.replacement == Replacement::Nothing;
+        let stamp = if extends { read_stamp(&client, workload, key)? } else { None };
+        let (mode, loss) =
+            stamp.map_or_else(|| self.plan(&client), |stamp| Ok((CommitMode::Database { stamp }, None)))?;
+        ensure!(
+            stamp.is_some() || !self.append,
+            "{key:?} has no database in {workload} to append to: check the key"
+        );
+        let base = stamp.map(|_| LocalCopy::download(global, workload, key)).transpose()?;
         let spinner = progress::spinner("checking the file");
-        let copy = self.load(page_count);
+        let copy = self.build(&source, base);
         spinner.finish_and_clear();
         let copy = copy.with_context(cannot_import)?;
         if let Some(loss) = loss {
             // The flag is the confirmation.
             PromptMode::NonInteractive.guard(&format!("this replaces {loss} of {key:?} in {workload}"))?;
         }
-        match copy.upload(&client, workload, mode) {
+        let point = match copy.upload(&client, workload, mode) {
             Err(error) if is_rejection(&error, &[Code::Conflict]) => return Err(self.conflict(mode)),
             result => result.with_context(cannot_import)?,
-        }
-        let (path, bytes) = (path.display().to_string(), u64::from(page_count) * PAGE_BYTES as u64);
-        global.output().print(&json!({ "file": path, "bytes": bytes }), || {
-            format!("imported {path} as the database of {key:?} ({bytes} bytes)")
+        };
+        let path = path.display().to_string();
+        let bytes = copy.bytes()?;
+        global.output().print(&json!({ "file": path, "bytes": bytes, "restore_point": point }), || {
+            let summary = match &source {
+                Source::Csv { file, table } => format!(
+                    "imported {} row(s) of {path} into the table {table:?} of {key:?}",
+                    file.rows.len()
+                ),
+                _ => format!("imported {path} as the database of {key:?} ({bytes} bytes)"),
+            };
+            format!("{summary}\n{}", undo_hint(workload, key, point))
         })
+    }
+
+    /// Builds and checks the new database. `base` is the database that a CSV file extends.
+    fn build<'a>(&'a self, source: &Source, base: Option<LocalCopy<'a>>) -> anyhow::Result<LocalCopy<'a>> {
+        let mut copy = match source {
+            Source::Database { page_count } => self.load(*page_count)?,
+            Source::Dump(dump) => self.load_dump(dump)?,
+            Source::Csv { file, table } => {
+                let mut copy = base.map_or_else(|| LocalCopy::empty(&self.key), Ok)?;
+                csv_import::insert(&mut copy, file, table, self.append)?;
+                copy.mark_as_imported()?;
+                copy
+            }
+        };
+        check_integrity(&mut copy)?;
+        if let Some(number) = self.applied {
+            copy.execute(&mark_applied_script(number))?.map_err(|error| anyhow!(error.message))?;
+        }
+        Ok(copy)
+    }
+
+    fn load_dump(&self, dump: &str) -> anyhow::Result<LocalCopy<'_>> {
+        let mut copy = LocalCopy::empty(&self.key)?;
+        let check = copy.load_dump(dump)?.map_err(|error| {
+            anyhow!("{}{}; nothing was changed", error.message, paste_hint(&error.message, dump))
+        })?;
+        if let Some(violation) = check.violation {
+            output::print_stderr(format!("shardloom: warning: {}", escape_line(&violation.message)));
+        }
+        ensure!(
+            copy.execute("SELECT 1 FROM sqlite_schema LIMIT 1")?.is_ok_and(|rows| !rows.is_empty()),
+            "it creates no table"
+        );
+        copy.mark_as_imported()?;
+        Ok(copy)
     }
 
     /// Returns the condition for the commit, and the data that it discards.
@@ -98,12 +159,12 @@ impl Import {
         }
     }
 
-    /// Copies and checks the file. Fails if another program writes to it meanwhile.
+    /// Copies an SQLite file. Fails if another program writes to it meanwhile.
     fn load(&self, page_count: u32) -> anyhow::Result<LocalCopy<'_>> {
         let file = File::open(&self.path)?;
         let modified_at = file.metadata()?.modified()?;
         let mut reader = BufReader::new(&file);
-        let mut copy = LocalCopy::load(&self.key, page_count, |number, page| {
+        let copy = LocalCopy::load(&self.key, page_count, |number, page| {
             reader.read_exact(page)?;
             if number == 1 {
                 file_header::disable_wal(page);
@@ -116,10 +177,6 @@ impl Import {
             "the file changed while it was read; {}",
             file_header::COPY_ADVICE
         );
-        check_integrity(&mut copy)?;
-        if let Some(count) = self.applied {
-            copy.execute(&mark_applied_script(count))?.map_err(|error| anyhow!(error.message))?;
-        }
         Ok(copy)
     }
 }
@@ -145,25 +202,4 @@ fn check_integrity(copy: &mut LocalCopy<'_>) -> anyhow::Result<()> {
         "shardloom: warning: the file needs an SQLite extension, so its integrity was not checked",
     );
     Ok(())
-}
-
-/// Returns the number of pages, if the file is a complete database that an object can use.
-fn count_pages(path: &Path) -> anyhow::Result<u32> {
-    ensure!(path != Path::new("-"), "it must be a file, not standard input");
-    let metadata = fs::metadata(path)?;
-    ensure!(metadata.is_file(), "it is not a regular file");
-    if let Some(journal) = file_header::journals(&fs::canonicalize(path)?).find(|journal| is_in_use(journal))
-    {
-        bail!("{} may hold some of its changes; {}", journal.display(), file_header::COPY_ADVICE);
-    }
-    let (mut start, mut first_page): (_, Page) = (Vec::new(), [0; PAGE_BYTES]);
-    File::open(path)?.take(PAGE_BYTES as u64).read_to_end(&mut start)?;
-    first_page[..start.len()].copy_from_slice(&start);
-    file_header::check(&first_page, metadata.len())
-}
-
-/// A journal that is empty or starts with zeros holds no transaction.
-fn is_in_use(journal: &Path) -> bool {
-    let mut magic = [0; 4];
-    File::open(journal).and_then(|mut file| file.read_exact(&mut magic)).is_ok() && magic != [0; 4]
 }

@@ -1,29 +1,39 @@
 //! A database that the CLI checks or changes with the nodes' SQLite, before it replaces that of an object.
 
+use std::env;
+use std::io::{BufReader, Read};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::Context;
 use shardloom_api::objects::{ROWS, RowsQuery};
 use shardloom_backup::files::RowSink;
-use shardloom_host::sql::{Migration, SqlCall, SqlError, SqlSession, SqlValue, Statement};
+use shardloom_host::sql::{
+    DumpCheck, Migration, ResultSet, SqlCall, SqlError, SqlSession, SqlValue, Statement, write_import_mark,
+};
 use shardloom_host::{Clock, Limits};
+use shardloom_objects::StateView;
+use shardloom_objects::memory::MemoryState;
 use shardloom_objects::object::{self, ObjectState};
 use shardloom_objects::sql_pages::{PAGE_BYTES, Page, PageFile};
 use shardloom_objects::transaction::Transaction;
 use shardloom_protocol::objects::CommitMode;
 use tokio::runtime::Runtime;
 
+use super::export;
 use super::page_rows;
-use super::page_store::PageStore;
 use crate::client::{Client, LONG_TIMEOUT};
+use crate::commands::objects::row_file::RowFile;
+use crate::global::Global;
 use crate::local_sql::load_engine;
 use crate::staged_object::{ObjectContents, StagedRestore};
 
 /// The run time limit. It only stops a script that never ends.
 const RUN_TIME_MAX: Duration = Duration::from_secs(24 * 3600);
+/// The largest result. The CLI holds it in memory to align its columns.
+pub(super) const RESULT_BYTES_MAX: u64 = 256 << 20;
 
-pub(super) struct LocalCopy<'a> {
+pub(crate) struct LocalCopy<'a> {
     key: &'a str,
     transaction: Transaction,
     session: SqlSession,
@@ -32,21 +42,45 @@ pub(super) struct LocalCopy<'a> {
 
 impl<'a> LocalCopy<'a> {
     /// Copies a database. `read_page` is called with consecutive numbers from 1.
-    pub(super) fn load(
+    pub(crate) fn load(
         key: &'a str,
         page_count: u32,
         read_page: impl FnMut(u32, &mut Page) -> anyhow::Result<()>,
     ) -> anyhow::Result<LocalCopy<'a>> {
-        let mut store = PageStore::create()?;
+        let mut store = RowFile::create()?;
         let prefix = object::prefix(key);
         page_rows::encode(page_count, read_page, &mut |row| {
             store.insert([&prefix[..], &row.key].concat().into(), &row.value)
         })?;
-        let transaction = Transaction::unlimited(Arc::new(ObjectState::new(Arc::new(store), key)));
+        LocalCopy::open(key, Arc::new(store))
+    }
+
+    pub(crate) fn empty(key: &'a str) -> anyhow::Result<LocalCopy<'a>> {
+        LocalCopy::open(key, Arc::new(MemoryState::default()))
+    }
+
+    /// Copies an object's current database.
+    pub(crate) fn download(global: &Global, workload: &str, key: &'a str) -> anyhow::Result<LocalCopy<'a>> {
+        let mut file = tempfile::tempfile().with_context(|| {
+            format!("cannot create a temporary file in {} (TMPDIR)", env::temp_dir().display())
+        })?;
+        let bytes = export::download(global, workload, key, &mut file)?;
+        let mut reader = BufReader::new(file);
+        LocalCopy::load(
+            key,
+            u32::try_from(bytes / PAGE_BYTES as u64)?,
+            |_, page| Ok(reader.read_exact(page)?),
+        )
+    }
+
+    /// Opens the database among a workload's rows.
+    pub(crate) fn open(key: &'a str, rows: Arc<dyn StateView>) -> anyhow::Result<LocalCopy<'a>> {
+        let transaction = Transaction::unlimited(Arc::new(ObjectState::new(rows, key)));
         let (runtime, engine) = load_engine()?;
         let limits = Limits {
             deadline_ms: RUN_TIME_MAX.as_millis().try_into()?,
             memory_bytes: Limits::MEMORY_BYTES_MAX,
+            reply_bytes: RESULT_BYTES_MAX,
             ..Limits::default()
         };
         let clock = Clock::new(|| SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default());
@@ -54,26 +88,51 @@ impl<'a> LocalCopy<'a> {
     }
 
     /// The next statement applies these migrations, with the same rules as in a call.
-    pub(super) fn set_migrations(&mut self, migrations: Vec<Migration>) {
+    pub(crate) fn set_migrations(&mut self, migrations: Vec<Migration>) {
         self.session.set_migrations(migrations);
     }
 
     /// Runs SQL, and returns the values of all rows.
-    pub(super) fn execute(&mut self, sql: &str) -> anyhow::Result<Result<Vec<SqlValue>, SqlError>> {
-        let call = SqlCall { key: self.key, is_read_only: false, deadline: Instant::now() + RUN_TIME_MAX };
-        let result =
-            self.runtime.block_on(self.session.execute(&mut self.transaction, call, &Statement::new(sql)))?;
-        Ok(result.map(|result| result.rows.concat()))
+    pub(crate) fn execute(&mut self, sql: &str) -> anyhow::Result<Result<Vec<SqlValue>, SqlError>> {
+        Ok(self.run(&Statement::new(sql), self.call())?.map(|result| result.rows.concat()))
     }
 
-    pub(super) fn bytes(&self) -> anyhow::Result<u64> {
-        Ok(u64::from(PageFile::open(&self.transaction, self.key)??.page_count()) * PAGE_BYTES as u64)
+    /// Returns a call that may write, and has the longest deadline.
+    pub(crate) fn call(&self) -> SqlCall<'a> {
+        SqlCall { key: self.key, is_read_only: false, deadline: Instant::now() + RUN_TIME_MAX }
     }
 
-    /// Stores the database in the object, atomically.
-    pub(super) fn upload(&self, client: &Client, workload: &str, mode: CommitMode) -> anyhow::Result<()> {
+    pub(crate) fn run(
+        &mut self,
+        statement: &Statement,
+        call: SqlCall<'_>,
+    ) -> anyhow::Result<Result<ResultSet, SqlError>> {
+        Ok(self.runtime.block_on(self.session.execute(&mut self.transaction, call, statement))?)
+    }
+
+    pub(crate) fn load_dump(&mut self, dump: &str) -> anyhow::Result<Result<DumpCheck, SqlError>> {
+        let call = self.call();
+        Ok(self.runtime.block_on(self.session.load_dump(&mut self.transaction, call, dump))?)
+    }
+
+    pub(crate) fn mark_as_imported(&mut self) -> anyhow::Result<()> {
+        self.session.end_call()?;
+        write_import_mark(&mut self.transaction).map_err(|error| anyhow::anyhow!("{error}"))
+    }
+
+    pub(crate) fn bytes(&self) -> anyhow::Result<u64> {
+        Ok(u64::from(PageFile::open(&self.transaction)??.page_count()) * PAGE_BYTES as u64)
+    }
+
+    /// Stores the database in the object, atomically. Returns the restore point from before the change.
+    pub(crate) fn upload(
+        &self,
+        client: &Client,
+        workload: &str,
+        mode: CommitMode,
+    ) -> anyhow::Result<Option<u64>> {
         let LocalCopy { key, transaction, .. } = self;
-        let file = PageFile::open(transaction, key)??;
+        let file = PageFile::open(transaction)??;
         let read = |sink: &mut RowSink<'_>| {
             page_rows::encode(
                 file.page_count(),
@@ -88,7 +147,7 @@ impl<'a> LocalCopy<'a> {
 }
 
 /// Returns the stamp of an object's database, which every write changes, or `None` if it has no database.
-pub(super) fn read_stamp(client: &Client, workload: &str, key: &str) -> anyhow::Result<Option<u128>> {
+pub(crate) fn read_stamp(client: &Client, workload: &str, key: &str) -> anyhow::Result<Option<u128>> {
     let mut query = RowsQuery { key: key.to_owned(), summarize_sql: true, ..RowsQuery::default() };
     loop {
         let page = client.request(&ROWS, workload, &query, &(), LONG_TIMEOUT)?.value;

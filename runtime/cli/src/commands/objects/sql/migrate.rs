@@ -3,21 +3,19 @@
 
 use std::collections::HashSet;
 use std::ffi::OsStr;
-use std::io::{BufReader, Read};
+use std::fs;
 use std::path::{Path, PathBuf};
-use std::{env, fs};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use serde_json::json;
 use shardloom_api::Code;
 use shardloom_api::text::decode;
 use shardloom_host::sql::{Migration, SqlValue};
-use shardloom_objects::sql_pages::PAGE_BYTES;
 use shardloom_protocol::objects::CommitMode;
 
-use super::export;
 use super::local_copy::{LocalCopy, read_stamp};
 use crate::client::Client;
+use crate::commands::objects::past::undo_hint;
 use crate::global::Global;
 use crate::shard_work::with_retry_if;
 use crate::staged_object::is_rejection;
@@ -25,43 +23,18 @@ use crate::{output, progress};
 
 const COUNT_APPLIED: &str = "SELECT count(*) FROM _shardloom_migrations";
 
-pub(super) struct Migrate {
-    pub(super) workload: String,
-    pub(super) key: String,
+pub(crate) struct Migrate {
+    pub(crate) workload: String,
+    pub(crate) key: String,
     /// All migrations of the workload, oldest first.
-    pub(super) paths: Vec<PathBuf>,
+    pub(crate) paths: Vec<PathBuf>,
 }
 
 impl Migrate {
-    pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
+    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let Migrate { workload, key, paths } = &self;
-        check_distinct(paths)?;
-        check_order(paths)?;
-        let migrations = paths.iter().map(|path| read_migration(path)).collect::<anyhow::Result<_>>()?;
-        let client = global.client()?;
-        let is_unavailable = |error: &anyhow::Error| is_rejection(error, &[Code::ShardUnavailable]);
-        // Read before the download, so that any write that the copy lacks changes the stamp.
-        let stamp =
-            with_retry_if("finding the database", is_unavailable, || read_stamp(&client, workload, key))?
-                .with_context(|| format!("{key:?} in {workload} has no SQL database"))?;
-        let mut copy = self.download(global)?;
-        let spinner = progress::spinner("migrating a local copy");
-        let result = Migrate::apply(&mut copy, migrations);
-        spinner.finish_and_clear();
-        let (count_before, count) = result.with_context(|| format!("{key:?} is unchanged"))?;
-        ensure!(
-            count_before <= paths.len(),
-            "{key:?} is unchanged: it has applied {count_before} migrations, but you passed {} file(s). Pass \
-             all of the workload's migrations, oldest first",
-            paths.len()
-        );
-        ensure!(
-            count == paths.len(),
-            "{key:?} is unchanged: a script changes the table _shardloom_migrations"
-        );
-        if count > count_before {
-            self.upload(&client, &copy, stamp)?;
-        }
+        let (count_before, point) = migrate_copy(global, workload, key, read_migrations(paths)?)?;
+        let count = paths.len();
         if let Some(last) = paths[..count_before].last() {
             output::print_stderr(format!(
                 "shardloom: skipped the files up to {}, because {key:?} records {count_before} migration(s)",
@@ -69,49 +42,83 @@ impl Migrate {
             ));
         }
         let applied = &paths[count_before..];
-        global.output().print(&json!({ "applied": applied, "total": count }), || {
+        global.output().print(&json!({ "applied": applied, "total": count, "restore_point": point }), || {
             let lines = applied.iter().map(|path| format!("applied {}\n", path.display()));
-            format!("{}{key:?} in {workload} has applied all {count} migration(s)", String::from_iter(lines))
+            format!(
+                "{}{key:?} in {workload} has applied all {count} migration(s)\n{}",
+                String::from_iter(lines),
+                undo_hint(workload, key, point)
+            )
         })
     }
+}
 
-    fn download(&self, global: &Global) -> anyhow::Result<LocalCopy<'_>> {
-        let mut file = tempfile::tempfile().with_context(|| {
-            format!("cannot create a temporary file in {} (TMPDIR)", env::temp_dir().display())
-        })?;
-        let bytes = export::download(global, &self.workload, &self.key, &mut file)?;
-        let mut reader = BufReader::new(file);
-        LocalCopy::load(&self.key, u32::try_from(bytes / PAGE_BYTES as u64)?, |_, page| {
-            Ok(reader.read_exact(page)?)
-        })
-    }
+/// Migrates an object on a local copy. Returns the number of migrations that it had before, and the restore
+/// point of the change.
+pub(crate) fn migrate_copy(
+    global: &Global,
+    workload: &str,
+    key: &str,
+    migrations: Vec<Migration>,
+) -> anyhow::Result<(usize, Option<u64>)> {
+    let total = migrations.len();
+    let client = global.client()?;
+    let is_unavailable = |error: &anyhow::Error| is_rejection(error, &[Code::ShardUnavailable]);
+    // Read before the download, so that any write that the copy lacks changes the stamp.
+    let stamp = with_retry_if("finding the database", is_unavailable, || read_stamp(&client, workload, key))?
+        .with_context(|| format!("{key:?} in {workload} has no SQL database"))?;
+    let mut copy = LocalCopy::download(global, workload, key)?;
+    let spinner = progress::spinner("migrating a local copy");
+    let result = apply(&mut copy, migrations);
+    spinner.finish_and_clear();
+    let (count_before, count) = result.with_context(|| format!("{key:?} is unchanged"))?;
+    ensure!(
+        count_before <= total,
+        "{key:?} is unchanged: it has applied {count_before} migrations, but you passed {} file(s). Pass \
+             all of the workload's migrations, oldest first",
+        total
+    );
+    ensure!(count == total, "{key:?} is unchanged: a script changes the table _shardloom_migrations");
+    let point = if count > count_before { upload(&client, workload, key, &copy, stamp)? } else { None };
+    Ok((count_before, point))
+}
 
-    /// Applies the missing migrations. Returns the numbers of recorded migrations before and after.
-    fn apply(copy: &mut LocalCopy<'_>, migrations: Vec<Migration>) -> anyhow::Result<(usize, usize)> {
-        let count_applied = |copy: &mut LocalCopy<'_>| match copy.execute(COUNT_APPLIED)?.as_deref() {
-            Ok([SqlValue::Integer(count)]) => Ok(usize::try_from(*count)?),
-            Ok(_) => bail!("cannot count the applied migrations"),
-            Err(error) if error.message.starts_with("no such table") => Ok(0),
-            Err(error) => bail!("{}: {}", error.name, error.message),
-        };
-        let count_before = count_applied(copy)?;
-        copy.set_migrations(migrations);
-        Ok((count_before, count_applied(copy)?))
-    }
+/// Applies the missing migrations. Returns the numbers of recorded migrations before and after.
+fn apply(copy: &mut LocalCopy<'_>, migrations: Vec<Migration>) -> anyhow::Result<(usize, usize)> {
+    let count_applied = |copy: &mut LocalCopy<'_>| match copy.execute(COUNT_APPLIED)?.as_deref() {
+        Ok([SqlValue::Integer(count)]) => Ok(usize::try_from(*count)?),
+        Ok(_) => bail!("cannot count the applied migrations"),
+        Err(error) if error.message.starts_with("no such table") => Ok(0),
+        Err(error) => bail!("{}: {}", error.name, error.message),
+    };
+    let count_before = count_applied(copy)?;
+    copy.set_migrations(migrations);
+    Ok((count_before, count_applied(copy)?))
+}
 
-    fn upload(&self, client: &Client, copy: &LocalCopy<'_>, stamp: u128) -> anyhow::Result<()> {
-        let Migrate { workload, key, .. } = self;
-        let bytes = copy.bytes()?;
-        match copy.upload(client, workload, CommitMode::Database { stamp }) {
-            Err(error) if is_rejection(&error, &[Code::Conflict]) => Err(anyhow!(
-                "the database of {key:?} was written while its copy was migrated, so the copy was discarded. \
+fn upload(
+    client: &Client,
+    workload: &str,
+    key: &str,
+    copy: &LocalCopy<'_>,
+    stamp: u128,
+) -> anyhow::Result<Option<u64>> {
+    let bytes = copy.bytes()?;
+    match copy.upload(client, workload, CommitMode::Database { stamp }) {
+        Err(error) if is_rejection(&error, &[Code::Conflict]) => Err(anyhow!(
+            "the database of {key:?} was written while its copy was migrated, so the copy was discarded. \
                  Run the command again. If calls keep writing, first deploy the version with the new migration"
-            )),
-            result => result.with_context(|| {
-                format!("cannot store the migrated database ({bytes} bytes, including free pages)")
-            }),
-        }
+        )),
+        result => result.with_context(|| {
+            format!("cannot store the migrated database ({bytes} bytes, including free pages)")
+        }),
     }
+}
+
+pub(crate) fn read_migrations(paths: &[PathBuf]) -> anyhow::Result<Vec<Migration>> {
+    check_distinct(paths)?;
+    check_order(paths)?;
+    paths.iter().map(|path| read_migration(path)).collect()
 }
 
 /// Rejects a file that is listed twice, as by overlapping globs. It would run twice.

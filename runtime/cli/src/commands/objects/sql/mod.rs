@@ -1,14 +1,19 @@
 //! `shardloom sql`: runs a statement on an object's database, or exports, imports or migrates it.
 
+mod all;
+mod csv_file;
+mod csv_import;
 mod export;
 mod file_header;
 mod history;
 mod import;
-mod local_copy;
-mod migrate;
+mod import_source;
+pub(super) mod local_copy;
+pub(super) mod migrate;
 mod page_rows;
-mod page_store;
 mod parameters;
+mod past_database;
+mod result_formats;
 mod result_table;
 
 use std::io::{self, IsTerminal, Read};
@@ -19,10 +24,12 @@ use clap::{ArgGroup, Args};
 use shardloom_api::Code;
 use shardloom_api::endpoint::JSON_BODY_BYTES_MAX;
 use shardloom_api::sql::{EXECUTE, SqlRequest, SqlResult};
-use shardloom_api::text::{confusable_hint, decode};
+use shardloom_api::text::{confusable_hint, decode, escape_json, escape_multiline};
 
 use self::import::Replacement;
 use self::parameters::Parameter;
+use super::all_objects;
+use super::past::{PastFlags, undo_hint};
 use crate::client::{ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::client_error::parse;
 use crate::duration::Timeout;
@@ -45,18 +52,41 @@ use crate::terminal;
   shardloom sql issues acme --write < repair.sql
   shardloom sql issues acme --export acme.sqlite
   shardloom sql issues acme-copy --import acme.sqlite
+  shardloom sql issues acme --import labels.csv --table labels
+  shardloom sql issues --all 'SELECT count(*) FROM issues' --csv
+  shardloom sql issues acme --before-version 12 'SELECT * FROM issues' --inserts issues
   shardloom sql issues acme --migrate drizzle/*.sql")]
-#[command(group(ArgGroup::new("history").conflicts_with_all(["statement", "param", "timeout", "export"])))]
+#[command(group(ArgGroup::new("history").conflicts_with_all(["statement", "param", "timeout", "export", "past", "all", "format"])))]
 pub struct Sql {
     /// Workload name.
     workload: String,
-    /// Object key.
-    key: String,
+    /// Object key. Omit it with `--all`.
+    #[arg(required_unless_present = "all")]
+    key: Option<String>,
     /// The SQL to run, or `-` for standard input.
     statement: Option<String>,
     /// Allow the statement to change the database.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["past", "all", "format"])]
     write: bool,
+    /// Run the statement on every object that has a database, and add its key as the column `_key`.
+    ///
+    /// The command fails, and prints no rows, if the statement fails on any object.
+    #[arg(long, conflicts_with_all = ["statement", "file", "past", "inserts"])]
+    all: bool,
+    /// With `--all`, read only the objects whose keys start with this prefix.
+    #[arg(long)]
+    prefix: Option<String>,
+    /// With `--all`, the number of objects to read at a time, up to 64.
+    #[arg(long, value_name = "COUNT", default_value_t = all_objects::CONCURRENCY_DEFAULT, value_parser = all_objects::concurrency_parser())]
+    concurrency: usize,
+    /// Print the result as CSV. Text that a spreadsheet would run as a formula gets a leading apostrophe.
+    #[arg(long, group = "format", conflicts_with = "file")]
+    csv: bool,
+    /// Print the result as a statement that inserts the rows into TABLE, except those whose unique keys exist.
+    #[arg(long, value_name = "TABLE", group = "format", conflicts_with = "file")]
+    inserts: Option<String>,
+    #[command(flatten)]
+    past: PastFlags,
     /// Bind a parameter: `who=ada` for `:who`, or `1=ada` for the first `?`. Can be repeated.
     ///
     /// The value is text, unless it is a number, `NULL`, a blob such as `x'00ff'`, or a quoted string such as
@@ -69,9 +99,15 @@ pub struct Sql {
     /// Write a snapshot of the database to an SQLite file, or to standard output with `-`.
     #[arg(long, value_name = "FILE", group = "file", conflicts_with_all = ["statement", "write", "param", "timeout"])]
     export: Option<PathBuf>,
-    /// Create the object from an SQLite file, after checking its integrity.
-    #[arg(long, value_name = "FILE", group = "file", conflicts_with_all = ["statement", "param", "timeout"])]
+    /// Create the object from an SQLite file or an SQL dump, or add the rows of a CSV file to its database.
+    #[arg(long, value_name = "FILE", group = "file", conflicts_with_all = ["statement", "param", "timeout", "past"])]
     import: Option<PathBuf>,
+    /// The table for the rows of a CSV file. Defaults to the file's name.
+    #[arg(long, value_name = "NAME", requires = "import")]
+    table: Option<String>,
+    /// Let `--import` add the rows of a CSV file to a table that already has rows.
+    #[arg(long, requires = "import", conflicts_with_all = ["force", "replace_database"])]
+    append: bool,
     /// Let `--export` replace an existing file, or let `--import` replace an existing object, including its
     /// values, timers and messages.
     #[arg(long, requires = "file")]
@@ -90,7 +126,16 @@ pub struct Sql {
 }
 
 impl Sql {
-    pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
+    pub(crate) fn run(mut self, global: &Global) -> anyhow::Result<()> {
+        ensure!(self.all || self.prefix.is_none(), "--prefix requires --all");
+        ensure!(
+            !global.output().is_json() || !self.csv && self.inserts.is_none(),
+            "--json cannot be combined with --csv or --inserts"
+        );
+        if self.all {
+            self.statement = self.key.take();
+        }
+        let key = self.key.take().unwrap_or_default();
         if let Some(path) = self.import {
             let replacement = match (self.force, self.replace_database) {
                 (true, _) => Replacement::Object,
@@ -99,24 +144,36 @@ impl Sql {
             };
             return import::Import {
                 workload: self.workload,
-                key: self.key,
+                key,
                 path,
                 replacement,
                 applied: self.mark_applied,
+                table: self.table,
+                append: self.append,
             }
             .run(global);
         }
         if let Some(count) = self.mark_applied {
-            return history::mark_applied(global, &self.workload, self.key, count);
+            return history::mark_applied(global, &self.workload, key, count);
         }
         if !self.migrate.is_empty() {
-            return migrate::Migrate { workload: self.workload, key: self.key, paths: self.migrate }
-                .run(global);
+            return migrate::Migrate { workload: self.workload, key, paths: self.migrate }.run(global);
         }
-        let Sql { workload, key, statement, write, param, timeout, export, force, .. } = self;
-        if let Some(path) = export {
-            return export::Export { workload, key, path, may_replace: force }.run(global);
+        if let Some(path) = self.export {
+            return export::Export {
+                workload: self.workload,
+                key,
+                path,
+                may_replace: self.force,
+                past: self.past,
+            }
+            .run(global);
         }
+        self.run_statement(global, key)
+    }
+
+    fn run_statement(self, global: &Global, key: String) -> anyhow::Result<()> {
+        let Sql { workload, statement, write, param, timeout, .. } = self;
         let statement = read_statement(statement)?;
         ensure!(
             statement.is_some() || !write && param.is_empty(),
@@ -125,26 +182,47 @@ impl Sql {
         let timeout_ms = timeout.map(|timeout| timeout.ms);
         let mut request = SqlRequest { key, statement, write, timeout_ms, ..SqlRequest::default() };
         parameters::bind(&mut request, param)?;
-        let body = serde_json::to_vec(&request)?;
-        ensure!(
-            body.len() <= JSON_BODY_BYTES_MAX,
-            "the statement and its parameters take {} bytes; the limit is {JSON_BODY_BYTES_MAX}. Split them into \
-             several commands, or load a whole database with --import",
-            body.len()
-        );
-        let outgoing = OutgoingRequest::for_endpoint(&EXECUTE, &workload, &())
-            .body(&body)
-            .header("content-type", "application/json")
-            .deadline(LONG_TIMEOUT);
-        let statement = request.statement.as_deref().unwrap_or_default();
-        let response = global.client()?.send(outgoing).map_err(|error| explain(error, statement))?;
-        let result: SqlResult = parse(&response.server, &response.body)?;
-        if global.output().is_json() {
-            // Printed as received, because `serde_json::Value` may change the last bit of a real number.
-            return global.output().print_bytes(&[&response.body[..], b"\n"].concat());
-        }
-        global.output().print_bytes(describe(&request, &result).as_bytes())
+        let result = if self.all {
+            all::query(
+                &global.client()?,
+                &workload,
+                self.prefix.unwrap_or_default(),
+                self.concurrency,
+                &request,
+            )?
+        } else if self.past.is_set() {
+            past_database::query(&self.past.read(global, &workload, &request.key)?, &request)?
+        } else {
+            execute(global, &workload, &request)?
+        };
+        let text = match self.inserts {
+            Some(table) => result_formats::to_insert(&result, &table),
+            None if self.csv => return global.output().print_reply(&result_formats::to_csv(&result)?),
+            None if global.output().is_json() => escape_json(&serde_json::to_string(&result)?) + "\n",
+            None => {
+                describe(&request, &result)
+                    + &escape_multiline(&undo_hint(&workload, &request.key, result.restore_point))
+            }
+        };
+        global.output().print_bytes(text.as_bytes())
     }
+}
+
+fn execute(global: &Global, workload: &str, request: &SqlRequest) -> anyhow::Result<SqlResult> {
+    let body = serde_json::to_vec(request)?;
+    ensure!(
+        body.len() <= JSON_BODY_BYTES_MAX,
+        "the statement and its parameters take {} bytes; the limit is {JSON_BODY_BYTES_MAX}. Split them into \
+             several commands, or load a whole database with --import",
+        body.len()
+    );
+    let outgoing = OutgoingRequest::for_endpoint(&EXECUTE, workload, &())
+        .body(&body)
+        .header("content-type", "application/json")
+        .deadline(LONG_TIMEOUT);
+    let statement = request.statement.as_deref().unwrap_or_default();
+    let response = global.client()?.send(outgoing).map_err(|error| explain(error, statement))?;
+    Ok(parse(&response.server, &response.body)?)
 }
 
 /// Returns the statement from the argument or from standard input, or `None` if there is none.
@@ -177,14 +255,18 @@ fn explain(mut error: ClientError, statement: &str) -> ClientError {
             "the node runs a release without SQL: upgrade all nodes".clone_into(&mut problem.detail);
             *hint = "";
         } else if problem.detail.contains("sqlite_master may not be modified") {
-            problem
-                .detail
-                .push_str(". Load a dump with virtual tables into `sqlite3`, and pass its file to --import");
+            problem.detail.push_str(". To load a dump with virtual tables, pass its file to --import");
         } else if problem.detail.starts_with("SQLITE_ERROR") {
-            problem.detail.push_str(&confusable_hint(statement));
+            problem.detail.push_str(&paste_hint(&problem.detail, statement));
         }
     }
     error
+}
+
+/// Returns a hint if the statement that failed has a pasted character outside its strings.
+fn paste_hint(message: &str, script: &str) -> String {
+    let start = message.rsplit_once("(line ").and_then(|(_, rest)| rest.trim_end_matches(')').parse().ok());
+    confusable_hint(&shardloom_host::sql::unquoted_from_line(script, start.unwrap_or(1)))
 }
 
 fn describe(request: &SqlRequest, result: &SqlResult) -> String {

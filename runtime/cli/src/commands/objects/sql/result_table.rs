@@ -1,6 +1,7 @@
 //! Renders a result set as a table, with one line per row. The values are untrusted.
 
 use shardloom_api::sql::{JsonSqlValue, SqlResult, encode_hex};
+use shardloom_api::text::is_layout;
 use shardloom_protocol::sql::SqlValue;
 use unicode_width::UnicodeWidthStr;
 
@@ -82,8 +83,7 @@ fn needs_quotes(text: &str) -> bool {
 fn escape(text: &str) -> String {
     let mut escaped = String::with_capacity(text.len());
     for character in text.chars() {
-        let is_layout = matches!(character, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
-        if character == '\\' || character.is_control() || is_layout {
+        if character == '\\' || character.is_control() || is_layout(character) {
             escaped.extend(character.escape_default());
         } else {
             escaped.push(character);

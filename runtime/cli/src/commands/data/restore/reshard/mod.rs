@@ -271,7 +271,7 @@ fn origin(backup: Digest, shard_count: u32) -> u64 {
     (hash.first_chunk().copied().map_or(0, u64::from_be_bytes) >> (u64::BITS - ORIGIN_BITS)).max(1)
 }
 
-fn function_of(saved: &SavedWorkloadState) -> Option<Digest> {
+pub(super) fn function_of(saved: &SavedWorkloadState) -> Option<Digest> {
     match saved {
         SavedWorkloadState::Deployed(workload) => function_of(&workload.undeployed()),
         SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {

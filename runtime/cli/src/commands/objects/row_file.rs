@@ -1,4 +1,4 @@
-//! The rows of a local database, which can be larger than the memory.
+//! The local copy of an object's rows, which can be larger than the memory.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -13,15 +13,15 @@ use shardloom_objects::state::{StateError, StateView};
 type Rows = Result<Vec<(Bytes, Bytes)>, StateError>;
 
 /// Rows whose values are in a temporary file.
-pub(super) struct PageStore {
+pub(super) struct RowFile {
     file: File,
     locations: BTreeMap<Bytes, Range<u64>>,
     bytes: u64,
 }
 
-impl PageStore {
-    pub(super) fn create() -> anyhow::Result<PageStore> {
-        Ok(PageStore {
+impl RowFile {
+    pub(super) fn create() -> anyhow::Result<RowFile> {
+        Ok(RowFile {
             file: tempfile::tempfile().with_context(scratch::write_error)?,
             locations: BTreeMap::new(),
             bytes: 0,
@@ -36,7 +36,7 @@ impl PageStore {
         Ok(())
     }
 
-    fn keys(&self, start: &[u8], end: Option<&[u8]>) -> impl DoubleEndedIterator<Item = &Bytes> {
+    pub(super) fn keys(&self, start: &[u8], end: Option<&[u8]>) -> impl DoubleEndedIterator<Item = &Bytes> {
         let keys = self.locations.range(Bytes::copy_from_slice(start)..).map(|(key, _)| key);
         keys.filter(move |key| end.is_none_or(|end| key[..] < *end))
     }
@@ -56,7 +56,7 @@ impl PageStore {
     }
 }
 
-impl StateView for PageStore {
+impl StateView for RowFile {
     fn get(&self, key: &[u8]) -> Result<Option<Bytes>, StateError> {
         let Some(location) = self.locations.get(key) else { return Ok(None) };
         let mut value = vec![0; (location.end - location.start) as usize];

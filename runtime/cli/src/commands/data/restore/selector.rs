@@ -1,0 +1,94 @@
+//! Locates one object in a backup, so that only its shard has to be read.
+
+use std::path::Path;
+
+use anyhow::{Context, ensure};
+use shardloom_api::calendar::format_utc;
+use shardloom_backup::files::RowSink;
+use shardloom_backup::manifest::BackupManifest;
+use shardloom_objects::extract::is_shared_row;
+use shardloom_objects::extract_reader::{ObjectExtract, ShardRows};
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::shard_file::StateRow;
+use shardloom_sharding::key::shard_of_str;
+
+use super::reshard::function_of;
+use super::saved_object::read_shard;
+use super::steps::VerifiedBackup;
+use crate::compiled_function::CompiledFunction;
+
+#[derive(Clone, Copy)]
+pub(crate) struct ObjectSelector<'a> {
+    pub(crate) workload: &'a str,
+    pub(crate) key: &'a str,
+    /// The time by which the backup must have finished.
+    pub(crate) unix_ms: Option<u64>,
+}
+
+impl ObjectSelector<'_> {
+    /// Returns `None` if all shards must be searched. Fails if the backup is too new, or lacks the shard.
+    pub(super) fn find_shard(
+        self,
+        manifest: &BackupManifest,
+        read_component: impl Fn(Digest) -> anyhow::Result<Option<Vec<u8>>>,
+    ) -> anyhow::Result<Option<u32>> {
+        if let Some(time) = self.unix_ms {
+            let finish = manifest
+                .finished_at_unix_ms
+                .context("this backup does not record when it finished: omit --at")?;
+            ensure!(
+                finish <= time,
+                "this backup finished at {}, after the requested time",
+                format_utc(finish)
+            );
+        }
+        // A salvaged backup may name an outdated shard function.
+        let Some(saved) =
+            manifest.names().remove(self.workload).filter(|_| manifest.salvage_warnings.is_empty())
+        else {
+            return Ok(None);
+        };
+        let shard = match function_of(&saved).map(read_component).transpose()? {
+            None => shard_of_str(self.key, manifest.shard_count).0,
+            Some(Some(bytes)) => {
+                CompiledFunction::compile(&bytes)?.function.shard_of(self.key, manifest.shard_count)?
+            }
+            Some(None) => return Ok(None),
+        };
+        ensure!(
+            !manifest.missing_shards.contains(&shard),
+            "the backup is partial, and lacks the object's shard {shard}"
+        );
+        Ok(Some(shard))
+    }
+
+    /// Passes the object's values and timers to `sink`. Returns the backup that has them.
+    pub(crate) fn read(
+        self,
+        location: &Path,
+        own_cluster: Option<&str>,
+        sink: &mut RowSink<'_>,
+    ) -> anyhow::Result<VerifiedBackup> {
+        let ObjectSelector { workload, key, .. } = self;
+        let backup = VerifiedBackup::open_part(location, own_cluster, Some(self))?;
+        let mut exists = false;
+        for (entry, _) in backup
+            .manifest
+            .shards
+            .iter()
+            .zip(&backup.contents)
+            .filter(|(_, contents)| contents.names.contains(workload))
+        {
+            let rows: &ShardRows<'_, anyhow::Error> = &|sink| read_shard(&backup, workload, entry, sink);
+            if let Some(extract) = ObjectExtract::find(key, rows)?.filter(ObjectExtract::has_data) {
+                extract.read(rows, &mut |key, value| {
+                    if is_shared_row(&key) { Ok(()) } else { sink(StateRow { key, value }) }
+                })?;
+                exists = true;
+                break;
+            }
+        }
+        ensure!(exists, "the backup {} has no object {key:?} of {workload}", backup.location.display());
+        Ok(backup)
+    }
+}

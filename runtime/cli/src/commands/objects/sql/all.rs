@@ -1,0 +1,82 @@
+//! `shardloom sql --all`: runs a read-only statement on every object, and joins the results.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use anyhow::ensure;
+use shardloom_api::Code;
+use shardloom_api::objects::ObjectListQuery;
+use shardloom_api::sql::{EXECUTE, JsonSqlValue, SqlRequest, SqlResult};
+use shardloom_api::text::escape_line;
+use shardloom_protocol::sql::SqlValue;
+
+use super::local_copy::RESULT_BYTES_MAX;
+use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
+use crate::client_error::parse;
+use crate::commands::objects::all_objects;
+
+/// The number of failed objects that the error names.
+const FAILURES_LISTED_MAX: usize = 20;
+
+/// Fails unless every object that has a database returns the same columns.
+pub(super) fn query(
+    client: &Client,
+    workload: &str,
+    prefix: String,
+    concurrency: usize,
+    request: &SqlRequest,
+) -> anyhow::Result<SqlResult> {
+    let keys = all_objects::list(client, workload, ObjectListQuery { prefix, ..ObjectListQuery::default() })?
+        .objects;
+    let total_bytes = AtomicU64::new(0);
+    let results = all_objects::map("objects queried", &keys, concurrency, |key| {
+        let body = serde_json::to_vec(&SqlRequest { key: key.to_owned(), ..request.clone() })?;
+        let outgoing =
+            OutgoingRequest::for_endpoint(&EXECUTE, workload, &()).body(&body).deadline(LONG_TIMEOUT);
+        match client.send(outgoing.header("content-type", "application/json")) {
+            Ok(response) => {
+                let bytes = total_bytes.fetch_add(response.body.len() as u64, Ordering::Relaxed);
+                ensure!(
+                    bytes <= RESULT_BYTES_MAX,
+                    "the results exceed {RESULT_BYTES_MAX} bytes: select less, or pass --prefix"
+                );
+                Ok(Some(Ok(parse::<SqlResult>(&response.server, &response.body)?)))
+            }
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound) => Ok(None),
+            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::Invalid) => {
+                ensure!(
+                    !problem.detail.starts_with("SQLITE_READONLY"),
+                    "--all only reads; change all objects with a migration"
+                );
+                ensure!(!problem.detail.contains("syntax error"), problem.detail);
+                Ok(Some(Err(problem.detail)))
+            }
+            Err(error) => Err(error.into()),
+        }
+    })?;
+    let first = results.iter().flatten().flatten().next();
+    let columns = first.map(|result| result.columns.clone()).unwrap_or_default();
+    let mut rows = Vec::new();
+    let mut failures = Vec::new();
+    for (key, result) in keys.iter().zip(results) {
+        let with_key = |row| [vec![JsonSqlValue(SqlValue::Text(key.clone()))], row].concat();
+        match result {
+            Some(Ok(result)) if result.columns == columns => {
+                rows.extend(result.rows.into_iter().map(with_key))
+            }
+            Some(Ok(result)) => {
+                failures.push(format!("\n  {key:?}: its columns are {:?}, not {columns:?}", result.columns))
+            }
+            Some(Err(error)) => failures.push(format!("\n  {key:?}: {}", escape_line(&error))),
+            None => {}
+        }
+    }
+    ensure!(
+        failures.is_empty(),
+        "the statement failed on {} of {} object(s), so there is no result. If they lack migrations, see \
+         `shardloom migrate {workload} --status`{}",
+        failures.len(),
+        keys.len(),
+        failures[..failures.len().min(FAILURES_LISTED_MAX)].concat()
+    );
+    Ok(SqlResult { columns: [vec!["_key".to_owned()], columns].concat(), rows, ..SqlResult::default() })
+}

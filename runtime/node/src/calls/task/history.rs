@@ -1,0 +1,209 @@
+//! Records an object's [history](shardloom_objects::history) with its writes, and reads it for operators.
+
+use std::hash::{BuildHasher, RandomState};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+use shardloom_api::calendar::format_utc;
+use shardloom_objects::history::{
+    self, Coverage, HISTORY_BYTES_DEFAULT, HistoryError, OBJECT_SHARE_DIVISOR, RecordContext, is_recorded,
+};
+use shardloom_objects::parts::total_bytes;
+use shardloom_objects::{StateError, object_size};
+use shardloom_protocol::call::GuestReply;
+use shardloom_protocol::history::{Moment, PastPage, PastRequest, PastState, PointCause, RestorePoints};
+
+use super::call::CallContext;
+use super::gate::LogEffect;
+use super::reply::{CallCompletion, empty_reply};
+use super::write::{CallChanges, HistoryMode};
+use crate::calls::request::CallKind;
+use crate::calls::shard_history::random_id;
+use crate::cluster::state::ShardWriteError;
+use crate::problem::{Code, Problem};
+
+/// The header of an edit's reply that has the number of the point before the edit.
+pub const RESTORE_POINT_HEADER: &str = "shardloom-restore-point";
+/// The most bytes of a call and its images that share a batch. Otherwise the images are logged first, so that
+/// the call has the same limits as without history.
+const SHARED_BATCH_BYTES_MAX: usize = 128 << 10;
+
+impl CallContext<'_> {
+    /// Writes a call's changes, together with their images if the shard records history.
+    pub(super) async fn write(
+        &self,
+        changes: CallChanges<'_>,
+        reply: &GuestReply,
+    ) -> Result<LogEffect, ShardWriteError> {
+        let changes_object = changes.writes.iter().any(|write| is_recorded(&write.key));
+        let mut _setting = None;
+        let mut is_recording = false;
+        if changes_object && changes.history != HistoryMode::Skip || changes.history == HistoryMode::Commit {
+            if self.workload.spec.history_seconds.is_some() && self.handle.coverage()?.is_none() {
+                Box::pin(self.sync_coverage()).await;
+            }
+            _setting = Some(self.handle.history.hold_setting().await);
+            is_recording = self.handle.coverage()?.is_some();
+        }
+        if is_recording {
+            Box::pin(self.write_recorded(changes, reply)).await
+        } else {
+            self.write_rows(changes, reply).await
+        }
+    }
+
+    async fn sync_coverage(&self) {
+        let clock = || self.services.time.now_or_local();
+        // After an error, recording starts later.
+        let _ = self.handle.sync_coverage(&self.services.cluster, &self.workload.name, clock).await;
+    }
+
+    async fn write_recorded(
+        &self,
+        mut changes: CallChanges<'_>,
+        reply: &GuestReply,
+    ) -> Result<LogEffect, ShardWriteError> {
+        let handle = self.handle;
+        let _lock = handle.history.lock(self.key()).await;
+        let shard_bytes = handle.view.history_bytes().await?;
+        let context = RecordContext {
+            key: self.key(),
+            coverage: handle.coverage()?.ok_or(ShardWriteError::Conflict)?,
+            now: self.services.time.now_or_local(),
+            version: self.workload.version,
+            cause: match (changes.history, &self.input.kind) {
+                (HistoryMode::Switch, _) => None,
+                (_, CallKind::Restore(_) | CallKind::Replace(_)) => Some(PointCause::Restore),
+                (_, kind) if kind.obeys_fence() => Some(PointCause::Handler),
+                _ => Some(PointCause::Operator),
+            },
+            bytes_max: self.history_bytes_max(),
+            shard_bytes: shard_bytes.load(Ordering::Relaxed),
+            // Cheaper than a system call on every write.
+            new_id: RandomState::new().hash_one(self.call.id),
+        };
+        let recording = if handle.state.is_disk_full() {
+            None
+        } else {
+            history::record(&*handle.view, context, &changes.writes)?
+        };
+        let has_dropped = recording.as_ref().is_none_or(|recording| recording.has_dropped);
+        let point = recording.as_ref().map(|recording| recording.point);
+        let batches = match recording {
+            Some(recording) => recording.batches,
+            None => vec![history::record_loss(&*handle.view, context)?],
+        };
+        let mut growth = 0;
+        let count = batches.len();
+        for batch in batches {
+            // A loss must take effect only if the write does.
+            if point.is_none()
+                || count == 1
+                    && total_bytes(&batch.writes) + total_bytes(&changes.writes) <= SHARED_BATCH_BYTES_MAX
+            {
+                growth = batch.growth;
+                changes.writes.extend(batch.writes);
+            } else {
+                handle.write_history(batch).await?;
+                self.wait_for_commit(handle.state.last_write_position()).await?;
+            }
+        }
+        let log_effect = self.write_rows(changes, reply).await?;
+        shard_bytes.fetch_add(growth.cast_unsigned(), Ordering::Relaxed);
+        if has_dropped {
+            handle.history.note_loss();
+        }
+        if let Some(point) = point.filter(|_| context.cause.is_some() && self.input.kind.is_edit()) {
+            let _ = self.call.restore_point.set(point);
+        }
+        Ok(log_effect)
+    }
+
+    fn history_bytes_max(&self) -> u64 {
+        self.workload.spec.limits.history_bytes.unwrap_or(HISTORY_BYTES_DEFAULT)
+    }
+
+    /// Returns the reason why a rewind must not commit, if there is one.
+    pub(super) async fn check_rewind(&self, history: u64, force: bool) -> Result<Option<String>, StateError> {
+        let view = &*self.handle.view;
+        if let Err(error) = history::check_state(view, self.key(), PastState { history, point: u64::MAX }) {
+            return Ok(Some(error.to_string()));
+        }
+        let limit = self.history_bytes_max();
+        let free_bytes = limit.saturating_sub(view.history_bytes().await?.load(Ordering::Relaxed));
+        let bytes = object_size::measure(view, self.key())?;
+        Ok((!force && bytes > free_bytes.min(limit / OBJECT_SHARE_DIVISOR)).then(|| format!(
+                "the rewind could not be undone, because the object's {bytes} bytes do not fit in its history. The \
+                 object is unchanged: raise history_bytes ({limit}), or pass --force"
+        )))
+    }
+
+    pub(super) async fn list_restore_points(&self) -> CallCompletion {
+        self.sync_coverage().await;
+        let _lock = self.handle.history.lock(self.key()).await;
+        let list = |coverage: Option<Coverage>| match coverage {
+            Some(coverage) => {
+                history::list(&*self.handle.view, self.key(), &coverage, self.services.time.now_or_local())
+            }
+            None => Ok(RestorePoints::default()),
+        };
+        match self.handle.coverage().and_then(list) {
+            Ok(points) => self.complete_with_value(&points),
+            Err(error) => self.read_failure(error),
+        }
+    }
+
+    pub(super) async fn read_past(&self, request: &PastRequest) -> CallCompletion {
+        let (state, unix_ms, start) = match request {
+            PastRequest::Next(state, start) => (*state, None, start.clone()),
+            PastRequest::First(moment) => match self.select_past(*moment).await {
+                Ok(Ok((state, unix_ms))) => (state, Some(unix_ms), Bytes::new()),
+                Ok(Err(reason)) => return self.fail(Problem::new(Code::NotFound, reason)),
+                Err(error) => return self.complete(Err(error), Ok(Ok(empty_reply()))),
+            },
+        };
+        let view = Arc::clone(&self.handle.view);
+        let key = self.key().to_owned();
+        let now = self.services.time.now_or_local();
+        match tokio::task::spawn_blocking(move || history::read_page(&*view, &key, state, &start, now)).await
+        {
+            Ok(Ok(page)) => self.complete_with_value(&PastPage { unix_ms, ..page }),
+            Ok(Err(HistoryError::State(error))) => self.read_failure(error),
+            Ok(Err(error)) => self.fail(Problem::new(Code::NotFound, error.to_string())),
+            Err(error) => self.read_failure(StateError::new(error.to_string())),
+        }
+    }
+
+    /// Returns a state and its time. The inner error is a message for the operator.
+    async fn select_past(&self, moment: Moment) -> Result<Result<(PastState, u64), String>, ShardWriteError> {
+        self.sync_coverage().await;
+        let (view, key) = (&*self.handle.view, self.key());
+        let _lock = self.handle.history.lock(key).await;
+        if self.handle.is_switching(key)? {
+            return Err(ShardWriteError::Restoring);
+        }
+        let Some(coverage) = self.handle.coverage()? else {
+            return Ok(Err(format!(
+                "{} records no history: pass --backup. To record it from now on, deploy with --history 24h",
+                self.workload.name
+            )));
+        };
+        let now = self.services.time.now_or_local();
+        match history::select(view, key, &coverage, moment, now, random_id()?) {
+            Ok(selection) => {
+                self.handle.write_history(selection.batch).await?;
+                Ok(Ok((selection.state, selection.unix_ms)))
+            }
+            Err(HistoryError::State(error)) => Err(error.into()),
+            Err(error @ (HistoryError::TooOld | HistoryError::OldVersion(_) | HistoryError::NoPoint(_))) => {
+                let since = history::list(view, key, &coverage, now)?.since_unix_ms.unwrap_or(now);
+                Ok(Err(format!(
+                    "{error}; the oldest available time is {}. See `shardloom history`, or pass --backup",
+                    format_utc(since)
+                )))
+            }
+            Err(error) => Ok(Err(error.to_string())),
+        }
+    }
+}
