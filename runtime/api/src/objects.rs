@@ -147,8 +147,11 @@ pub struct StagedRestoreQuery {
     /// database, and fails with `conflict` if it has another stamp.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub database_stamp: Option<String>,
-    /// For `commit`, the ID of the object's history. If it is set, the restore keeps the object's messages and
-    /// idempotency records, and fails if the object has been erased.
+    /// With `database_stamp`, whether history records the change as a migration of the deployed version.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub migration: bool,
+    /// For `commit`, the ID of the object's history. If it is set, the restore keeps the object's messages
+    /// and idempotency records, and fails if the object has been erased.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewind: Option<u64>,
     /// With `rewind`, whether to commit even if the history has no space for the replaced state.

@@ -141,9 +141,12 @@ impl<'a> StagedRestore<'a> {
             ttl_ms: None,
             if_absent: mode == CommitMode::IfAbsent,
             database_stamp: match mode {
-                CommitMode::Database { stamp } => Some(format!("{stamp:032x}")),
+                CommitMode::Database { stamp } | CommitMode::Migration { stamp } => {
+                    Some(format!("{stamp:032x}"))
+                }
                 _ => None,
             },
+            migration: matches!(mode, CommitMode::Migration { .. }),
             rewind: if let CommitMode::Rewind { history, .. } = mode { Some(history) } else { None },
             force: matches!(mode, CommitMode::Rewind { force: true, .. }),
         };

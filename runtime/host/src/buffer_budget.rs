@@ -1,8 +1,8 @@
-//! A process-wide budget for the memory that calls hold outside their guests: changes that are not logged yet,
-//! and the results of statements.
+//! A process-wide budget for the memory that calls hold outside their guests: changes that are not logged
+//! yet, and the results of statements.
 //!
-//! A call reports its size on each tick. While the budget is used up, a growing call waits. One call at a time
-//! may overdraw the budget, so that some call always finishes.
+//! A call reports its size on each tick. While the budget is used up, a growing call waits. One call at a
+//! time may overdraw the budget, so that some call always finishes.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 

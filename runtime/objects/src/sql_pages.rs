@@ -174,7 +174,8 @@ fn encode_page(page: &Page) -> Option<Bytes> {
     (gap.len() < PAGE_BYTES).then(|| [&offset, &page[..gap.start], &page[gap.end..]].concat().into())
 }
 
-/// Returns the number of pages that one log entry can change. More need a [patch](crate::staged_restore::patch).
+/// Returns the number of pages that one log entry can change. More need a
+/// [patch](crate::staged_restore::patch).
 ///
 /// Large calls store their values as [parts](crate::parts), but each page still has rows in the call's own
 /// log entry. The worst case is a short page that replaces a split one: its key, a value as long as the key

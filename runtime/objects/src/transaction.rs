@@ -210,7 +210,8 @@ impl Transaction {
         self.batch_bytes
     }
 
-    /// Sets or removes rows of the SQL database, ending with its head. If one is rejected, none of them changes.
+    /// Sets or removes rows of the SQL database, ending with its head. If one is rejected, none of them
+    /// changes.
     pub(crate) fn set_pages(
         &mut self,
         space: &KeySpace,

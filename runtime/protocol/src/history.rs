@@ -7,20 +7,28 @@ use serde::{Deserialize, Serialize};
 /// The kind of the writes that follow a restore point.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PointCause {
-    /// Calls, timers, messages and migrations.
+    /// Calls, timers and messages, with the migrations that they apply.
     Handler,
     /// An operator's edit.
     Operator,
     /// A restore, a rewind or an import.
     Restore,
+    /// Migrations that an operator applies, in place or on a copy.
+    Migration,
 }
 
 impl PointCause {
+    /// Whether the writes count as those of the deployed version.
+    pub fn is_by_version(self) -> bool {
+        matches!(self, PointCause::Handler | PointCause::Migration)
+    }
+
     pub fn name(self) -> &'static str {
         match self {
             PointCause::Handler => "handler",
             PointCause::Operator => "operator",
             PointCause::Restore => "restore",
+            PointCause::Migration => "migration",
         }
     }
 }
@@ -35,7 +43,7 @@ pub struct RestorePoint {
     pub unix_ms: u64,
     /// The version that was running.
     pub version: u64,
-    /// The source of the write: `handler`, `operator` or `restore`.
+    /// The source of the write: `handler`, `migration`, `operator` or `restore`.
     pub cause: String,
 }
 

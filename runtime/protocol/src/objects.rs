@@ -76,6 +76,8 @@ pub enum CommitMode {
     /// Replaces only the values, the database and the timers. Fails unless the object's history has this ID
     /// and, without `force`, has space for the replaced state. Since format level 11.
     Rewind { history: u64, force: bool },
+    /// Like `Database`, but history records it as a migration. Since format level 11.
+    Migration { stamp: u128 },
 }
 
 /// A request to read an object's rows.

@@ -17,6 +17,7 @@ pub const READ_HISTORY: &str = "SELECT name, hash FROM _shardloom_migrations ORD
 const CREATE_HISTORY: &str = "CREATE TABLE IF NOT EXISTS _shardloom_migrations \
                               (number INTEGER PRIMARY KEY, name TEXT NOT NULL, hash TEXT NOT NULL)";
 const RECORD: &str = "INSERT INTO _shardloom_migrations (name, hash) VALUES (?, ?)";
+const UNRECORDED_ADVICE: &str = ". If the database was imported, see `shardloom sql --mark-applied`";
 const TOO_LARGE_ADVICE: &str =
     ". `shardloom migrate` or `shardloom sql --migrate` applies migrations that do not fit in a call";
 /// The time for which migrations must have run to be blamed for a timeout, or half of `deadline_ms` if that
@@ -114,7 +115,10 @@ impl MigrationList {
             }
             let was_customized = connection.state().is_customized();
             let mut attempt = Attempt { backoff, inputs, scope, started_at, current: first, error: None };
-            if let Err(error) = attempt.run(missing, connection).await? {
+            if let Err(mut error) = attempt.run(missing, connection).await? {
+                if is_unrecorded && error.message.contains("already exists") {
+                    error.message.push_str(UNRECORDED_ADVICE);
+                }
                 attempt.error = Some(error.clone());
                 return Ok(Err(error));
             }

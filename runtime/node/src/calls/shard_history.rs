@@ -1,6 +1,7 @@
 //! The owner's state for the [history](shardloom_objects::history) of one workload on one shard, and the
 //! writes of history rows that belong to no call.
 
+use shardloom_protocol::batch::Change;
 use std::collections::HashSet;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -64,10 +65,6 @@ impl ShardHistory {
         }
     }
 
-    pub fn is_locked(&self, key: &str) -> bool {
-        self.locked_keys.lock().contains(key)
-    }
-
     /// Records that points were dropped before their retention ended.
     pub fn note_loss(&self) {
         *self.last_loss.lock() = Some(Instant::now());
@@ -98,6 +95,14 @@ impl StateHandle {
     /// Returns the coverage row. The shard records exactly while it exists.
     pub fn coverage(&self) -> Result<Option<Coverage>, StateError> {
         Ok(*self.cached_coverage()?.lock())
+    }
+
+    /// Whether a batch changes an object without the lock under which images are recorded. Expiry and erasure
+    /// may do so: they only remove rows, and are not calls.
+    pub fn bypasses_history(&self, key: &str, changes: &[Change], is_call: bool) -> bool {
+        changes.iter().any(|change| history::is_recorded(&change.key) && (is_call || change.value.is_some()))
+            && matches!(self.coverage(), Ok(Some(_)))
+            && !self.history.locked_keys.lock().contains(key)
     }
 
     fn cached_coverage(&self) -> Result<&Mutex<Option<Coverage>>, StateError> {

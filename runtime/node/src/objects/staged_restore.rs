@@ -34,7 +34,11 @@ pub async fn run_request(
 ) -> Result<StagedRestoreResult, Problem> {
     object_scoped_workload(server, name)?;
     let action = to_action(&query, rows).map_err(|reason| Problem::new(Code::BadRequest, reason))?;
-    let level = if query.rewind.is_some() { features::OBJECT_COMMANDS } else { FormatLevel(STAGED_SINCE) };
+    let level = if query.rewind.is_some() || query.migration {
+        features::OBJECT_COMMANDS
+    } else {
+        FormatLevel(STAGED_SINCE)
+    };
     builds::wait_for_level(&server.cluster, level).await.map_err(|reason| {
         Problem::new(Code::Refused, format!("cannot restore an object in parts: {reason}"))
     })?;
@@ -82,10 +86,15 @@ fn to_action(query: &StagedRestoreQuery, rows: Vec<StateRow>) -> Result<RestoreA
                     return Err("rewind cannot be combined with another condition".into());
                 }
                 (None, true) => CommitMode::IfAbsent,
-                (Some(stamp), false) => CommitMode::Database {
-                    stamp: u128::from_str_radix(stamp, 16)
-                        .or(Err("database_stamp must be a hexadecimal number"))?,
-                },
+                (Some(stamp), false) => {
+                    let stamp = u128::from_str_radix(stamp, 16)
+                        .or(Err("database_stamp must be a hexadecimal number"))?;
+                    if query.migration {
+                        CommitMode::Migration { stamp }
+                    } else {
+                        CommitMode::Database { stamp }
+                    }
+                }
                 (Some(_), true) => return Err("if_absent and database_stamp cannot be combined".into()),
             };
             Ok(RestoreAction::Commit { parts: part()?, mode })

@@ -18,6 +18,7 @@ mod expiry;
 mod feeds;
 mod guests;
 mod handover;
+mod history;
 mod hosting;
 mod http2;
 mod idempotency;

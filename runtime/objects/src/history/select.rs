@@ -1,6 +1,6 @@
 //! Lists an object's points, and selects one of them.
 
-use shardloom_protocol::history::{Moment, PastState, PointCause, RestorePoint, RestorePoints};
+use shardloom_protocol::history::{Moment, PastState, RestorePoint, RestorePoints};
 
 use super::{Coverage, Head, HistoryBatch, Point};
 use crate::erasure::{self, Erasure};
@@ -21,7 +21,7 @@ pub enum HistoryError {
     NoPoint(u64),
     #[error("version {0} has not written to the object")]
     NoWrite(u64),
-    #[error("version {0} was deployed before the start of the object's history")]
+    #[error("the first write of version {0} may be missing: history was off, or its points were dropped")]
     OldVersion(u64),
     #[error("the object was erased, or its history was dropped, while the command was running")]
     Dropped,
@@ -34,7 +34,8 @@ pub struct Selection {
     pub state: PastState,
     /// The time at which the object had this state.
     pub unix_ms: u64,
-    /// Must be logged before the read. If the state is the current one, it makes the next write start a point.
+    /// Must be logged before the read. If the state is the current one, it makes the next write start a
+    /// point.
     pub batch: HistoryBatch,
 }
 
@@ -141,7 +142,7 @@ pub fn check_state(view: &dyn StateView, key: &str, state: PastState) -> Result<
 }
 
 fn is_by(point: &Point, version: u64) -> bool {
-    point.cause == PointCause::Handler && point.version == version
+    point.cause.is_by_version() && point.version == version
 }
 
 fn points(view: &dyn StateView, key: &str, head: &Head) -> Result<Vec<(u64, Point)>, StateError> {

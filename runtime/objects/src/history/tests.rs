@@ -155,7 +155,11 @@ enum Step {
 
 fn step() -> impl Strategy<Value = Step> {
     let bytes = prop_oneof![3 => Just(0), 9 => 1..99_usize, 1 => Just(600_000)];
-    let cause = prop_oneof![4 => Just(PointCause::Handler), 1 => Just(PointCause::Operator)];
+    let cause = prop_oneof![
+        4 => Just(PointCause::Handler),
+        1 => Just(PointCause::Migration),
+        1 => Just(PointCause::Operator),
+    ];
     let write = (
         prop::collection::vec((0..6_u8, any::<u8>(), bytes), 1..4),
         cause,
@@ -186,7 +190,8 @@ proptest! {
             match step {
                 Step::Write(rows, cause, crash_after) => {
                     shard.context.cause = Some(cause);
-                    shard.attempt(rows.into_iter().map(|(row, fill, size)| set(row, fill, size)).collect(), crash_after);
+                    let writes = rows.into_iter().map(|(row, fill, size)| set(row, fill, size));
+                    shard.attempt(writes.collect(), crash_after);
                 }
                 Step::Wait(ms) => shard.context.now = shard.context.now.saturating_add_signed(ms),
                 Step::Deploy(version) => shard.context.version = version,
@@ -216,7 +221,8 @@ proptest! {
         }
         for version in 2..5 {
             let result = shard.read(Moment::BeforeVersion(version));
-            let mut calls = shard.log.iter().filter(|(write, _)| write.cause == Some(PointCause::Handler));
+            let mut calls =
+                shard.log.iter().filter(|(write, _)| write.cause.is_some_and(PointCause::is_by_version));
             let expected = calls.find(|(write, _)| write.version == version).map(|(_, before)| before.clone());
             let is_refused = matches!(result, Err(HistoryError::OldVersion(_) | HistoryError::NoObject));
             prop_assert!(is_refused || result == expected.ok_or(HistoryError::NoWrite(version)));

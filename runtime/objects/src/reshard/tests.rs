@@ -488,7 +488,8 @@ fn steps_produce_every_kind_of_row() {
         assert_eq!(rows().any(|row| RowKind::from_row(row) == Some(kind)), !is_shard_scoped, "{kind:?}");
     }
     for kind in AuxiliaryKind::ALL {
-        assert!(rows().any(|row| AuxiliaryKind::from_row(row) == Some(kind)), "{kind:?}");
+        let is_in_backups = !matches!(kind, AuxiliaryKind::HistoryHead | AuxiliaryKind::HistoryPoint);
+        assert_eq!(rows().any(|row| AuxiliaryKind::from_row(row) == Some(kind)), is_in_backups, "{kind:?}");
     }
     check(&cluster, MANY);
 }

@@ -42,9 +42,10 @@ impl QuotaCheck {
         // As with a call, a state that is already over its quota may change if it does not grow.
         let missing_bytes = restored_bytes.saturating_sub(limit.saturating_sub(view.bytes()));
         let (mut unread, values) = match request.action {
-            RestoreAction::Commit { mode: CommitMode::Database { .. }, .. } => {
-                (Vec::new(), sql_pages::object_range(key))
-            }
+            RestoreAction::Commit {
+                mode: CommitMode::Database { .. } | CommitMode::Migration { .. },
+                ..
+            } => (Vec::new(), sql_pages::object_range(key)),
             _ => {
                 let [pending, dead_letters] =
                     [PENDING, DEAD_LETTER].map(|kind| messages::inbox_range(kind, key));

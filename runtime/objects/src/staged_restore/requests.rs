@@ -127,7 +127,7 @@ pub fn handle_request(
             let phase = match *mode {
                 CommitMode::Replace | CommitMode::IfAbsent => ClearingInbox,
                 CommitMode::Rewind { .. } => RestorePhase::ClearingValues,
-                CommitMode::Database { stamp } => {
+                CommitMode::Database { stamp } | CommitMode::Migration { stamp } => {
                     check_database(view, key, stamp).map(|()| ClearingDatabase)?
                 }
             };

@@ -36,9 +36,9 @@ const NOT_DEPLOYED: &str = "nothing was deployed";
 /// All nodes switch to the new version together. When you deploy a project, flags override the values in its
 /// `shardloom.toml`. Lists and tables in that file are extended instead of replaced.
 ///
-/// Only the shard function and `--history` are inherited from the previous version. Any other setting that you omit returns to
-/// its default. Differences from the previous version are printed to standard error, or included in the
-/// `--json` output.
+/// Only the shard function and `--history` are inherited from the previous version. Any other setting that
+/// you omit returns to its default. Differences from the previous version are printed to standard error, or
+/// included in the `--json` output.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom deploy greeter
@@ -141,7 +141,8 @@ impl Deploy {
     }
 }
 
-/// Guards against a deploy that shortens history, or removes access restrictions because a flag was forgotten.
+/// Guards against a deploy that shortens history, or removes access restrictions because a flag was
+/// forgotten.
 fn guard_access(
     client: &Client,
     name: &str,

@@ -49,7 +49,11 @@ fn format_deploy(deployment: &Deploy) -> Option<String> {
     for difference in &settings {
         let _ = write!(message, "\n  {}", format_difference(difference));
     }
-    if settings.iter().any(|difference| difference.change == SettingChange::Removed) {
+    // History is inherited, so its removal is deliberate.
+    if settings
+        .iter()
+        .any(|difference| difference.change == SettingChange::Removed && difference.setting != "history")
+    {
         let _ = write!(
             message,
             "\nDeploys do not inherit settings. To keep a setting, pass it every time or add it to \

@@ -11,7 +11,7 @@ use shardloom_protocol::workload::{BodyMode, DeploySetting, HttpSpec, InstanceRe
 
 use crate::client::Client;
 use crate::commands::data::operations;
-use crate::duration::Timeout;
+use crate::duration::{Retention, Timeout};
 use crate::global::Global;
 use crate::table::{Align, Table};
 
@@ -181,7 +181,8 @@ fn deploy_flags(spec: &WorkloadSpec) -> Vec<String> {
             // These concern state, not access.
             "state-scope" | "read-only" | "resident" | "interrupting" => continue,
             "timeout" => value.parse().map_or(value, |ms| Timeout { ms }.to_string()),
-            "callers" | "host" | "history" => value,
+            "history" => value.parse::<Retention>().map_or(value, String::from),
+            "callers" | "host" => value,
             _ => format!("'{value}'"),
         };
         flags.push(format!("--{flag} {value}"));

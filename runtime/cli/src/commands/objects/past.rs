@@ -124,7 +124,12 @@ impl PastFlags {
             let result = download(&global.client()?, workload, key, moment, &mut store);
             spinner.finish_and_clear();
             let (unix_ms, history) = result?;
-            (unix_ms, Some(history), "its history".to_owned())
+            let note = if self.at.is_some() {
+                ". It lacks any writes between that time and the requested one"
+            } else {
+                ""
+            };
+            (unix_ms, Some(history), format!("its history{note}"))
         };
         output::print_stderr(format!(
             "shardloom: using the state of {key:?} at {}, from {source}",

@@ -148,14 +148,17 @@ async fn checks_only_the_foreign_keys_that_a_migration_reaches() {
     runner.call("ada", json!(["PRAGMA foreign_keys = OFF", "INSERT INTO issues VALUES (7)"])).await;
     for script in [
         "UPDATE Issues SET project = project",
-        "UPDATE projects SET name = 'b'",
+        "UPDATE projects SET id = id",
         "INSERT INTO [close list] VALUES (2)",
     ] {
         runner.deploy(&[&schema, script]);
         let error = runner.call_err("ada", json!([SELECT])).await;
         assert!(error.contains("refers to a missing row"), "{script}: {error}");
     }
-    runner.deploy(&[&schema, "INSERT INTO labels VALUES ('bug'); DROP TABLE labels"]);
+    runner.deploy(&[
+        &schema,
+        "INSERT INTO labels VALUES ('bug'); DROP TABLE labels; UPDATE projects SET name = 'b'",
+    ]);
     runner.call("ada", json!([SELECT])).await;
 }
 

@@ -10,9 +10,11 @@ use shardloom_objects::history::{
     self, Coverage, HISTORY_BYTES_DEFAULT, HistoryError, OBJECT_SHARE_DIVISOR, RecordContext, is_recorded,
 };
 use shardloom_objects::parts::total_bytes;
-use shardloom_objects::{StateError, object_size};
-use shardloom_protocol::call::GuestReply;
+use shardloom_objects::staged_restore::patch;
+use shardloom_objects::{StateError, StateView, Write, object_size};
+use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::history::{Moment, PastPage, PastRequest, PastState, PointCause, RestorePoints};
+use shardloom_protocol::objects::{CommitMode, RestoreAction};
 
 use super::call::CallContext;
 use super::gate::LogEffect;
@@ -33,9 +35,12 @@ impl CallContext<'_> {
     /// Writes a call's changes, together with their images if the shard records history.
     pub(super) async fn write(
         &self,
-        changes: CallChanges<'_>,
+        mut changes: CallChanges<'_>,
         reply: &GuestReply,
     ) -> Result<LogEffect, ShardWriteError> {
+        if patch::is_needed(self.key(), &changes.writes) {
+            Box::pin(self.stage_patch(&mut changes)).await?;
+        }
         let changes_object = changes.writes.iter().any(|write| is_recorded(&write.key));
         let mut _setting = None;
         let mut is_recording = false;
@@ -72,18 +77,14 @@ impl CallContext<'_> {
             coverage: handle.coverage()?.ok_or(ShardWriteError::Conflict)?,
             now: self.services.time.now_or_local(),
             version: self.workload.version,
-            cause: match (changes.history, &self.input.kind) {
-                (HistoryMode::Switch, _) => None,
-                (_, CallKind::Restore(_) | CallKind::Replace(_)) => Some(PointCause::Restore),
-                (_, kind) if kind.obeys_fence() => Some(PointCause::Handler),
-                _ => Some(PointCause::Operator),
-            },
+            cause: (changes.history != HistoryMode::Switch).then(|| point_cause(&self.input.kind)),
             bytes_max: self.history_bytes_max(),
             shard_bytes: shard_bytes.load(Ordering::Relaxed),
             // Cheaper than a system call on every write.
             new_id: RandomState::new().hash_one(self.call.id),
         };
-        let recording = if handle.state.is_disk_full() {
+        // A loss shrinks the head, so it could make a full disk accept a write that it should reject.
+        let recording = if handle.state.is_disk_full() && frees_space(&*handle.view, &changes.writes)? {
             None
         } else {
             history::record(&*handle.view, context, &changes.writes)?
@@ -159,7 +160,9 @@ impl CallContext<'_> {
             PastRequest::Next(state, start) => (*state, None, start.clone()),
             PastRequest::First(moment) => match self.select_past(*moment).await {
                 Ok(Ok((state, unix_ms))) => (state, Some(unix_ms), Bytes::new()),
-                Ok(Err(reason)) => return self.fail(Problem::new(Code::NotFound, reason)),
+                Ok(Err(reason)) => {
+                    return self.fail(Problem::new(Code::NotFound, reason).executed(Executed::No));
+                }
                 Err(error) => return self.complete(Err(error), Ok(Ok(empty_reply()))),
             },
         };
@@ -170,7 +173,9 @@ impl CallContext<'_> {
         {
             Ok(Ok(page)) => self.complete_with_value(&PastPage { unix_ms, ..page }),
             Ok(Err(HistoryError::State(error))) => self.read_failure(error),
-            Ok(Err(error)) => self.fail(Problem::new(Code::NotFound, error.to_string())),
+            Ok(Err(error)) => {
+                self.fail(Problem::new(Code::NotFound, error.to_string()).executed(Executed::No))
+            }
             Err(error) => self.read_failure(StateError::new(error.to_string())),
         }
     }
@@ -206,4 +211,28 @@ impl CallContext<'_> {
             Err(error) => Ok(Err(error.to_string())),
         }
     }
+}
+
+fn point_cause(kind: &CallKind) -> PointCause {
+    match kind {
+        CallKind::Restore(request) => match request.action {
+            RestoreAction::Commit { mode: CommitMode::Migration { .. }, .. } => PointCause::Migration,
+            _ => PointCause::Restore,
+        },
+        CallKind::Replace(_) => PointCause::Restore,
+        // No other command changes an object.
+        CallKind::Command(_) => PointCause::Migration,
+        kind if kind.obeys_fence() => PointCause::Handler,
+        _ => PointCause::Operator,
+    }
+}
+
+/// Whether the writes shrink the state, or store no value and no timer.
+fn frees_space(view: &dyn StateView, writes: &[Write]) -> Result<bool, StateError> {
+    let mut growth = 0;
+    for Write { key, value } in writes {
+        let size = |value: Option<&Bytes>| value.map_or(0, |value| (key.len() + value.len()) as i64);
+        growth += size(value.as_ref()) - size(view.get(key)?.as_ref());
+    }
+    Ok(growth < 0 || writes.iter().all(|write| write.value.is_none() || !is_recorded(&write.key)))
 }

@@ -11,7 +11,7 @@ use super::call::CallContext;
 use super::query_lock::ObjectLock;
 use super::reply::empty_reply;
 use super::staged_restore::{run_step, staging_changes};
-use super::write::CallChanges;
+use super::write::{CallChanges, HistoryMode};
 use crate::cluster::state::ShardWriteError;
 
 /// The interval at which a query checks whether a patch is complete. One step takes about as long.
@@ -40,6 +40,8 @@ impl CallContext<'_> {
         for writes in patch::stage(key, &mut changes.writes, now)? {
             self.write_staged(writes).await?;
         }
+        // The steps record the images, so the limit on those of one write does not apply.
+        changes.history = HistoryMode::Commit;
         Ok(())
     }
 
@@ -56,7 +58,8 @@ impl CallContext<'_> {
         while Instant::now() < stop_at && run_step(self).await == Ok(true) {}
     }
 
-    /// Takes a query's lock. Unlike a restore, a patch is part of an ordinary call, so the query waits for it.
+    /// Takes a query's lock. Unlike a restore, a patch is part of an ordinary call, so the query waits for
+    /// it.
     pub(super) async fn lock_for_query<'a>(&self, object: &'a ObjectLock) -> RwLockReadGuard<'a, ()> {
         loop {
             let guard = object.read().await;

@@ -230,7 +230,7 @@ fn describe(error: &SqlError, command: &SqlCommand) -> String {
 fn from_call_error(error: &CallError, command: &SqlCommand) -> StatementError {
     match error {
         CallError::Timeout(_) => StatementError::Invalid(format!(
-            "SQLITE_INTERRUPT: the statement was stopped after {} ms; raise --timeout, or run it on a copy \
+            "SQLITE_INTERRUPT: the statement was stopped after {} ms; raise --timeout, or run a query on a copy \
              from --export",
             command.timeout_ms
         )),

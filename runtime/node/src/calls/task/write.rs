@@ -6,14 +6,12 @@ use shardloom_host::{StateError, StateView, Write};
 use shardloom_objects::expiry::parse_ttl_row;
 use shardloom_objects::expiry_index::with_expiry;
 use shardloom_objects::feed::{FeedChange, FeedUpdate};
-use shardloom_objects::history::is_recorded;
 use shardloom_objects::limits::ENTRY_BYTES_MAX;
 use shardloom_objects::messages::{SentMessage, decode};
 use shardloom_objects::outbox::staged_message;
 use shardloom_objects::parts::{PART_BYTES, UNSPLIT_BYTES_MAX, fit, is_value};
 use shardloom_objects::replies::IdempotentCall;
 use shardloom_objects::rows::RowKind;
-use shardloom_objects::staged_restore::patch;
 use shardloom_objects::timers::with_timer_index;
 use shardloom_objects::{erasure, feed};
 use shardloom_protocol::batch::{Change, WriteBatch};
@@ -58,7 +56,7 @@ pub(super) struct CallChanges<'a> {
 pub(super) enum HistoryMode {
     #[default]
     Record,
-    /// The commit of a staged restore, which starts a point before any row changes.
+    /// The commit of a staged restore or a patch, which starts a point before any row changes.
     Commit,
     /// A step of a switch, which continues the newest point.
     Switch,
@@ -83,12 +81,9 @@ impl CallContext<'_> {
     /// Writes a call's changes and its reply, once [`CallContext::write`] has recorded their history.
     pub(super) async fn write_rows(
         &self,
-        mut changes: CallChanges<'_>,
+        changes: CallChanges<'_>,
         reply: &GuestReply,
     ) -> Result<LogEffect, ShardWriteError> {
-        if patch::is_needed(self.key(), &changes.writes) {
-            Box::pin(self.stage_patch(&mut changes)).await?;
-        }
         let changes_values = changes.writes.iter().any(|write| is_value(&write.key));
         let size = self.handle.view.size_after(self.key(), &changes.writes)?;
         let log_effect = self.write_values(changes, reply).await?;
@@ -223,7 +218,10 @@ impl CallContext<'_> {
         reply: Option<Bytes>,
         order: WriteOrder,
     ) -> Result<LogEffect, ShardWriteError> {
-        debug_assert!(!self.bypasses_history(&changes, reply.is_some()), "a write has no history images");
+        debug_assert!(
+            !self.handle.bypasses_history(self.key(), &changes, reply.is_some()),
+            "a write has no history images"
+        );
         let workload = self.handle.namespace.to_string();
         let request = if reply.is_some() { self.call.id } else { 0 };
         let growth = self.handle.view.feed_and_staging_growth(&changes)?;
@@ -285,13 +283,6 @@ impl CallContext<'_> {
                 }
             }
         }
-    }
-
-    /// Whether a batch changes an object without the lock under which images are recorded.
-    fn bypasses_history(&self, changes: &[Change], is_call: bool) -> bool {
-        changes.iter().any(|change| is_recorded(&change.key) && (is_call || change.value.is_some()))
-            && matches!(self.handle.coverage(), Ok(Some(_)))
-            && !self.handle.history.is_locked(self.key())
     }
 
     /// Waits until no query of the call's object is running.

@@ -36,7 +36,10 @@ pub async fn past(State(server): State<Arc<NodeServer>>, request: Request) -> Re
     })?;
     let is_first = matches!(request, PastRequest::First(_));
     let page = run_command(&server, &name, &query.key, ObjectCommand::ReadPast(request)).await?;
-    if is_first {
+    let is_due = server
+        .audited_reads
+        .is_entry_due(authorization.author().to_string(), format!("read the history of {name}"));
+    if is_first || is_due {
         audit_read(&server, &authorization, "read an earlier state of", &name, &query.key).await;
     }
     Ok(page)

@@ -61,7 +61,8 @@ pub(super) async fn check(
         format!(
             "{migration} differs from the one that {} of {} sampled object(s) have applied in its place, so their \
              statements would fail. Nothing was deployed. Restore the applied migrations, and append new ones. \
-             During development, you can instead reset the objects with `shardloom erase`",
+             `shardloom migrate {name} PROJECT --dry-run` lists the objects. If only they are wrong, rewind or \
+             erase them",
             broken.len(),
             histories.len()
         ),

@@ -57,13 +57,13 @@ pub(super) fn imports_files_of_sqlite3(cluster: &Cluster) -> Result<()> {
     create("small-pages", "page_size = 1024")?;
     create("utf-16", "encoding = 'UTF-16'")?;
     fs::write(path("truncated"), &fs::read(path("plain"))?[..100_000])?;
-    fs::write(path("script"), SCHEMA)?;
+    fs::write(path("notes"), "not a database")?;
     fs::write(path("wal-wal"), "frames")?;
     for (name, cause) in [
         ("small-pages", "is not 4 KiB"),
         ("utf-16", "UTF-16"),
         ("truncated", "it is truncated"),
-        ("script", "not an SQLite database"),
+        ("notes", "not an SQLite database"),
         ("wal", "may hold some of its changes"),
         ("missing", "No such file"),
         ("", "not a regular file"),

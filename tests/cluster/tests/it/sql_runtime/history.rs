@@ -111,6 +111,7 @@ fn points_are_whole_despite_failovers_moves_and_toggles() {
             let edit = cli_json(cluster, &["state", "w", "ada", "--set=mark=1"])?;
             snapshots.push((edit["restore_point"].to_string(), reply.json::<Value>()?[0]["rows"].take()));
             let owner = cluster.owner_of(&reply)?;
+            let id = cluster.id_of(owner)?;
             let pid = cluster.node(owner).pid().context("the owner is not running")?.to_string();
             // A terminated node hands its shards over.
             let signal = if round == 1 { "-TERM" } else { "-KILL" };
@@ -118,7 +119,13 @@ fn points_are_whole_despite_failovers_moves_and_toggles() {
                 ensure!(std::process::Command::new("kill").args([signal, &pid]).status()?.success());
                 Ok(())
             })?;
-            cluster.fail_over(owner, READY_TIMEOUT)?;
+            let survivor = (owner + 1) % 3;
+            until("another owner", READY_TIMEOUT, || {
+                let reply = cluster.call(survivor, "w", "ada", "run", b"[]")?.ensure_ok()?;
+                ensure!(reply.owner_and_epoch().is_some_and(|new| new.node != id));
+                Ok(())
+            })?;
+            cluster.kill(owner)?;
             cluster.restart(owner)?;
             cluster.wait_for_members(3, READY_TIMEOUT)?;
             cluster.wait_until_settled(READY_TIMEOUT)?;
@@ -218,6 +225,17 @@ fn history_outlasts_its_object_but_not_an_erasure() {
         ensure!(step("commit")?.text().contains("was erased"));
         ensure!(cli_json(cluster, &["history", "w"])?["bytes"][0].as_u64() < Some(200));
         Ok(())
+    });
+}
+
+#[test]
+fn dropped_table_of_40_mb_can_be_read() {
+    with_cluster(options(1), |cluster| {
+        deploy(cluster, &[TABLE], &["--history=1h"])?;
+        (0..4).try_for_each(|_| run(cluster, "ada", json!([insert_pages(2_500)])).map(drop))?;
+        deploy(cluster, &[TABLE, "DROP TABLE t"], &[])?;
+        run(cluster, "ada", json!(["SELECT 1"]))?;
+        check_past(cluster, "ada", &["--before-version=2"], COUNT, json!([[10_000]]))
     });
 }
 

@@ -73,11 +73,21 @@ fn csv_cells_are_never_changed() {
         let import = ["sql", "w", "ada", "--import", &write_file(cluster, "people.csv", text)?];
         cluster.cli(&import)?;
         check_fails(cluster, &import, "already has rows")?;
+        check_fails(cluster, &[&import[..], &["--force"]].concat(), "would replace all tables")?;
+        check_fails(
+            cluster,
+            &["sql", "w", "ada", "SELECT id, ID FROM people", "--inserts=people"],
+            "two columns",
+        )?;
         write_file(cluster, "people.csv", "ID,zip\n3,a\n04,b\n")?;
         let append = [&import[..], &["--append"]].concat();
         check_fails(cluster, &append, "line 3: the numeric column")?;
         write_file(cluster, "people.csv", "ID,zip\n3,a\n")?;
         cluster.cli(&append)?;
+        let prices =
+            ["sql", "w", "ada", "--import", &write_file(cluster, "prices.csv", "id;price\n1;3\n2;1,5\n")?];
+        check_fails(cluster, &prices, "line 3: the column")?;
+        cluster.cli(&[&prices[..], &["--text-column=price"]].concat())?;
         let rows =
             json!([[1, "007", "12345678901234567890", 1.5], [2, "10115", "1", null], [3, "a", null, null]]);
         check_past(cluster, "ada", &[], "SELECT * FROM people", rows)

@@ -87,14 +87,18 @@ fn dry_run_names_the_failures_and_rollout_completes() {
         ensure!(cli_json(cluster, &["migrate", "w"])?["succeeded"] == 2);
         let csv = cluster.cli(&query)?;
         ensure!(csv.starts_with("_key,data\nt00,'=1\n") && csv.lines().count() == 31, "{csv}");
-        Ok(())
+
+        check_fails(cluster, &["sql", "w", "t00", "--mark-applied=3"], "has only 2")?;
+        cluster.cli(&["sql", "w", "new", "--import", &write_file(cluster, "t.csv", "data\n7\n")?])?;
+        check_rows(cluster, "new", "run", "SELECT * FROM t", json!([[1, 7]]))
     });
 }
 
 #[test]
 fn large_migration_is_reported_and_applied_on_a_copy() {
     with_cluster(options(1), |cluster| {
-        deploy(cluster, &[TABLE], &["--limit=batch_bytes=400000"])?;
+        let flags = ["--limit=batch_bytes=400000", "--history=1h"];
+        deploy(cluster, &[TABLE], &flags)?;
         check_fails(cluster, &["migrate", "w", "--status"], "does not list its migrations")?;
         for key in ["near", "over", "over"] {
             run(cluster, key, json!([insert_pages(70)]))?;
@@ -110,8 +114,17 @@ fn large_migration_is_reported_and_applied_on_a_copy() {
             report["near_limits"][0]["key"] == "near" && report["failed"][0]["exceeds_call"] == true,
             "{report}"
         );
-        cluster.cli(&["migrate", "w", &first, &second])?;
-        check_past(cluster, "over", &[], "SELECT count(*) FROM _shardloom_migrations", json!([[2]]))
+        check_fails(cluster, &["migrate", "w", &first, &second], "pass --yes")?;
+        deploy(cluster, &[TABLE], &[&flags[..], &["--config=next=1"]].concat())?;
+        run(cluster, "near", json!([insert_pages(1)]))?;
+        cluster.cli(&["migrate", "w", &first, &second, "--yes"])?;
+        let applied = "SELECT count(*) FROM _shardloom_migrations";
+        for key in ["near", "over"] {
+            check_past(cluster, key, &[], applied, json!([[2]]))?;
+            check_past(cluster, key, &["--before-version=2"], applied, json!([[1]]))?;
+            ensure!(cluster.cli(&["history", "w", key])?.contains("migration"));
+        }
+        check_fails(cluster, &["sql", "w", "near", "--import", &first, "--force"], "has no rows").map(drop)
     });
 }
 

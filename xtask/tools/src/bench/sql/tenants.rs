@@ -105,7 +105,7 @@ impl Tenants {
     }
 
     fn migrate(&self) -> Result<Command> {
-        let mut command = self.cluster.cli_command(&["migrate", GUEST, "--json"])?;
+        let mut command = self.cluster.cli_command(&["migrate", GUEST, "--json", "--yes"])?;
         command.args(&self.files).stderr(Stdio::null());
         Ok(command)
     }

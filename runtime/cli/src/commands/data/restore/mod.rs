@@ -76,7 +76,8 @@ pub struct Restore {
     ///
     /// A backup in a bucket is first downloaded to `TMPDIR`. See `shardloom backup --help` for the
     /// credentials.
-    #[arg(value_name = "BACKUP", required_unless_present_any = ["give_up", "past"], conflicts_with_all = ["backup", "point", "before_version"])]
+    #[arg(value_name = "BACKUP", required_unless_present_any = ["give_up", "past"])]
+    #[arg(conflicts_with_all = ["backup", "point", "before_version"])]
     directory: Option<PathBuf>,
     /// Restore only this workload, replacing its current state. Can be repeated.
     #[arg(long, value_name = "NAME")]
@@ -111,13 +112,18 @@ pub struct Restore {
     #[arg(long)]
     allow_partial: bool,
     /// Abort an interrupted restore, delete the data it restored, and release its locks.
-    #[arg(long = "abort", alias = "give-up", conflicts_with_all = ["directory", "past", "no_deploy", "workload", "shard_function"])]
+    #[arg(long = "abort", alias = "give-up")]
+    #[arg(conflicts_with_all = ["directory", "past", "no_deploy", "workload", "shard_function"])]
     give_up: bool,
 }
 
 impl Restore {
     pub(crate) fn run(mut self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
+        ensure!(
+            self.past.backup.is_none() || self.key.is_some(),
+            "--backup restores one object: pass --workload and --key"
+        );
         self.directory = self.directory.or(self.past.backup.take());
         self.past.backup.clone_from(&self.directory);
         if self.past.moment().is_some() || self.copy_key.is_some() {
@@ -221,7 +227,9 @@ impl Restore {
         );
         let saved = SavedObject::find(client, backup, workload, key)?;
         self.confirm(
-            &format!("The values, timers, messages and idempotency records of {key:?} in {workload}"),
+            &format!(
+                "The database, values, timers, messages and idempotency records of {key:?} in {workload}"
+            ),
             backup,
             &client.read(&STATUS)?.value,
         )?;
@@ -261,6 +269,14 @@ impl Restore {
                  restore moves objects, or is from another cluster, messages in flight between them can be \
                  reordered, repeated or lost. To avoid that, add --workload {other}"
             ));
+        }
+        for deployed in client.read(&shardloom_api::workloads::LIST)?.value {
+            if names.contains_key(&deployed.name) && deployed.spec.history_seconds.is_some() {
+                output::print_stderr(format!(
+                    "shardloom: warning: the restore deletes the history of {}",
+                    deployed.name
+                ));
+            }
         }
         for name in reshard::changed_functions(client, &names)? {
             output::print_stderr(format!(

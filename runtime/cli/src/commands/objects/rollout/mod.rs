@@ -19,7 +19,6 @@ use super::sql::local_copy::LocalCopy;
 use super::sql::migrate::migrate_copy;
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
-use crate::prompt::PromptMode;
 
 /// Apply pending SQL migrations to all objects, or try them first.
 ///
@@ -34,7 +33,8 @@ use crate::prompt::PromptMode;
 pub struct Migrate {
     /// Workload name.
     workload: String,
-    /// A project, a component, or the files of all migrations, oldest first. Defaults to the deployed version.
+    /// A project, a component, or the files of all migrations, oldest first. Defaults to the deployed
+    /// version.
     ///
     /// TypeScript and Python builds list their migrations. For other components, pass the files.
     #[arg(value_name = "SOURCE")]
@@ -52,9 +52,10 @@ pub struct Migrate {
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
     /// The number of objects to migrate at a time, up to 64.
-    #[arg(long, value_name = "COUNT", default_value_t = all_objects::CONCURRENCY_DEFAULT, value_parser = all_objects::concurrency_parser())]
+    #[arg(long, value_name = "COUNT", default_value_t = all_objects::CONCURRENCY_DEFAULT)]
+    #[arg(value_parser = all_objects::concurrency_parser())]
     concurrency: usize,
-    /// Do not ask for confirmation before applying files.
+    /// Apply files without confirmation. Required outside a terminal, unless the deployed version lists them.
     #[arg(long, short)]
     yes: bool,
 }
@@ -70,7 +71,7 @@ impl Migrate {
         let client = global.client()?;
         let source = MigrationSource::resolve(&client, workload, &self.sources)?;
         if mode == Mode::Apply {
-            source.check_deployed(workload, PromptMode::detect(self.yes))?;
+            source.check_deployed(workload, self.yes)?;
         }
         let query = ObjectListQuery { prefix: self.prefix.clone(), ..ObjectListQuery::default() };
         let mut keys = all_objects::list(&client, workload, query)?.objects;
@@ -100,8 +101,7 @@ impl Migrate {
             // Another attempt stops the command if the version has been rolled back meanwhile.
             *report = run(key)?;
             if report.exceeds_call {
-                let result =
-                    migrate_copy(global, workload, key, request.migrations.iter().map(Into::into).collect());
+                let result = migrate_copy(global, workload, key, &request.migrations);
                 report.error = result.err().map(|error| format!("{error:#}"));
             }
         }
@@ -114,6 +114,6 @@ impl Migrate {
 
 fn check_new_object(migrations: &[MigrationScript]) -> anyhow::Result<()> {
     let mut copy = LocalCopy::empty("")?;
-    copy.set_migrations(migrations.iter().map(Into::into).collect());
+    copy.set_migrations(migrations);
     copy.execute("")?.map(drop).map_err(|error| anyhow!("every new object would fail: {}", error.message))
 }

@@ -9,6 +9,7 @@ use crate::table::{Align, Table};
 
 /// The number of objects in each table of the text output. `--json` has all of them.
 const LISTED_MAX: usize = 100;
+const COPY_REMEDY: &str = "calls fail until `shardloom migrate` has migrated a copy: ";
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -94,8 +95,9 @@ impl Summary {
             levels.row([number.to_string(), name.unwrap_or_default().to_owned(), count.to_string()]);
         }
         let mut failed = Table::new(&[("FAILS", Align::Left), ("ERROR", Align::Left)]);
-        for Failure { key, error, .. } in self.failed.iter().take(LISTED_MAX) {
-            failed.row([key.clone(), error.clone()]);
+        for Failure { key, error, exceeds_call } in self.failed.iter().take(LISTED_MAX) {
+            let remedy = if *exceeds_call && self.mode != Mode::Apply { COPY_REMEDY } else { "" };
+            failed.row([key.clone(), format!("{remedy}{error}")]);
         }
         let mut near = Table::new(&[
             ("CLOSE TO A LIMIT", Align::Left),

@@ -4,7 +4,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use shardloom_api::migrations::LIST;
 use shardloom_host::sql::migration_hashes;
 use shardloom_host::{DeclaredSettings, Limits, declared_migrations};
 use shardloom_protocol::digest::Digest;
@@ -13,12 +12,12 @@ use shardloom_protocol::workload::{WorkloadLimits, WorkloadSpec};
 
 use crate::client::Client;
 use crate::commands::develop::build::{BuildPolicy, project_component};
-use crate::commands::objects::sql::migrate::read_migrations;
+use crate::commands::objects::sql::migrate::{deployed_migrations, read_migrations};
 use crate::project::{Project, ProjectKind};
 use crate::prompt::PromptMode;
 
-const NO_LIST: &str = "does not list its migrations, as only current TypeScript and Python builds do. Pass the files of \
-    all migrations instead, oldest first";
+const NO_LIST: &str = "does not list its migrations, as only current TypeScript and Python builds do. \
+    Pass the files of all migrations instead, oldest first";
 
 pub(super) struct MigrationSource {
     pub(super) migrations: Vec<MigrationScript>,
@@ -40,13 +39,7 @@ impl MigrationSource {
             !workload.starts_with('.') && !workload.contains('/'),
             "pass the workload's name before {workload}"
         );
-        let current = client.read_resource(&LIST, workload)?.value;
-        let version = current.version;
-        let deployed = current.migrations.map(|list| {
-            Vec::from_iter(
-                list.into_iter().map(|listed| MigrationScript { name: listed.name, script: listed.script }),
-            )
-        });
+        let (version, deployed) = deployed_migrations(client, workload)?;
         let is_build = |path: &Path| {
             path.join("shardloom.toml").exists()
                 || path.extension().is_some_and(|extension| extension == "wasm")
@@ -59,13 +52,7 @@ impl MigrationSource {
             [path] if is_build(path) => {
                 read_build(path).map(|(migrations, limits)| (migrations, Some(limits)))?
             }
-            _ => (
-                read_migrations(paths)?
-                    .into_iter()
-                    .map(|file| MigrationScript { name: file.name, script: file.script })
-                    .collect(),
-                None,
-            ),
+            _ => (read_migrations(paths)?, None),
         };
         let is_same = deployed.map(|deployed| migration_hashes(&deployed) == migration_hashes(&migrations));
         // A build that has a list differs from a deployed component that has none.
@@ -74,17 +61,21 @@ impl MigrationSource {
     }
 
     /// Guards against a forgotten `--dry-run`. An applied migration can never be edited.
-    pub(super) fn check_deployed(&self, workload: &str, prompt: PromptMode) -> anyhow::Result<()> {
+    pub(super) fn check_deployed(&self, workload: &str, yes: bool) -> anyhow::Result<()> {
         let version = self.version;
         match self.is_deployed {
             Some(true) => Ok(()),
             Some(false) => bail!(
-                "these are not the migrations of version {version} of {workload}, so nothing was changed. Try them \
-                 with --dry-run, or first deploy them to all shards"
+                "these are not the migrations of version {version} of {workload}, so nothing was changed. \
+                 Try them with --dry-run, or first deploy them to all shards"
             ),
-            None => prompt.guard(&format!(
-                "this applies {} migration(s) to the objects of {workload}. Version {version} does not list its \
-                 migrations, so the files cannot be checked against it.",
+            None if !yes && PromptMode::detect(false) == PromptMode::NonInteractive => bail!(
+                "the files cannot be checked against version {version} of {workload}, so nothing was changed. \
+                 Try them with --dry-run, or pass --yes to apply them"
+            ),
+            None => PromptMode::detect(yes).guard(&format!(
+                "this applies {} migration(s) to the objects of {workload}. Version {version} does not \
+                 list its migrations, so the files cannot be checked against it.",
                 self.migrations.len()
             )),
         }

@@ -116,6 +116,12 @@ fn has_closed_quotes(mut source: &str, cells: &StringRecord) -> bool {
 }
 
 fn column_names(CsvRow { line, cells }: &CsvRow) -> anyhow::Result<Vec<String>> {
+    ensure!(
+        cells.len() < 2
+            || cells[0].starts_with(' ')
+            || !cells.iter().skip(1).all(|name| name.starts_with(' ') && !name.ends_with(' ')),
+        "line {line} has a space after each delimiter, which would become part of the values: remove these spaces"
+    );
     let mut names = Vec::from_iter(cells.iter().map(|name| name.trim().to_owned()));
     while names.pop_if(|name| name.is_empty()).is_some() {}
     ensure!(

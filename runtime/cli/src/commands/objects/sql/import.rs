@@ -9,11 +9,14 @@ use serde_json::json;
 use shardloom_api::Code;
 use shardloom_api::objects::{ROWS, RowsQuery};
 use shardloom_api::text::escape_line;
-use shardloom_host::sql::{SqlValue, mark_applied_script, set_import_mark};
+use shardloom_host::sql::{READ_HISTORY, SqlValue, mark_applied_script, set_import_mark};
+use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::objects::CommitMode;
 
+use super::csv_import::CsvFlags;
 use super::import_source::{Source, count_pages};
 use super::local_copy::{LocalCopy, read_stamp};
+use super::migrate::deployed_migrations;
 use super::{csv_import, file_header, paste_hint};
 use crate::client::{Client, LONG_TIMEOUT};
 use crate::commands::objects::past::undo_hint;
@@ -37,41 +40,55 @@ pub(super) struct Import {
     pub(super) replacement: Replacement,
     /// The number of migrations that the file already has.
     pub(super) applied: Option<u16>,
-    /// The table for a CSV file, and whether it may already have rows.
-    pub(super) table: Option<String>,
-    pub(super) append: bool,
+    pub(super) csv: CsvFlags,
 }
 
 impl Import {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
         let Import { workload, key, path, .. } = &self;
         let cannot_import = || format!("cannot import {}", path.display());
-        let source = Source::read(path, self.table.as_deref()).with_context(cannot_import)?;
+        let source = Source::read(path, self.csv.table.as_deref()).with_context(cannot_import)?;
         let is_csv = matches!(source, Source::Csv { .. });
         ensure!(
-            is_csv || !self.append && self.table.is_none(),
-            "--table and --append apply only to CSV files"
+            is_csv || self.csv == CsvFlags::default(),
+            "--table, --append and --text-column apply only to CSV files"
+        );
+        ensure!(
+            !is_csv || self.replacement == Replacement::Nothing,
+            "a CSV file fills one table, but this flag would replace all tables. Delete the table's rows with \
+             --write, or pass --append"
         );
         let client = global.client()?;
-        let extends = is_csv && self.replacement == Replacement::Nothing;
-        let stamp = if extends { read_stamp(&client, workload, key)? } else { None };
-        let (mode, loss) =
-            stamp.map_or_else(|| self.plan(&client), |stamp| Ok((CommitMode::Database { stamp }, None)))?;
+        // A node of an earlier release has no list.
+        let migrations = deployed_migrations(&client, workload)
+            .ok()
+            .and_then(|(_, list)| list)
+            .filter(|_| self.applied.is_none());
+
+        let stamp = if is_csv { read_stamp(&client, workload, key)? } else { None };
+        let (mode, loss) = stamp
+            .map_or_else(|| self.plan(&client, is_csv), |stamp| Ok((CommitMode::Database { stamp }, None)))?;
         ensure!(
-            stamp.is_some() || !self.append,
+            stamp.is_some() || !self.csv.append,
             "{key:?} has no database in {workload} to append to: check the key"
         );
         let base = stamp.map(|_| LocalCopy::download(global, workload, key)).transpose()?;
         let spinner = progress::spinner("checking the file");
-        let copy = self.build(&source, base);
+        let copy = self.build(&source, base, &migrations.unwrap_or_default());
         spinner.finish_and_clear();
-        let copy = copy.with_context(cannot_import)?;
+        let mut copy = copy.with_context(cannot_import)?;
         if let Some(loss) = loss {
+            ensure!(
+                !matches!(source, Source::Dump(_)) || has_rows(&mut copy)?,
+                "{} has no rows, so it may be a migration instead of a dump, and nothing was changed. To \
+                 import it anyway, first erase the object",
+                path.display()
+            );
             // The flag is the confirmation.
             PromptMode::NonInteractive.guard(&format!("this replaces {loss} of {key:?} in {workload}"))?;
         }
         let point = match copy.upload(&client, workload, mode) {
-            Err(error) if is_rejection(&error, &[Code::Conflict]) => return Err(self.conflict(mode)),
+            Err(error) if is_rejection(&error, &[Code::Conflict]) => return Err(self.conflict(mode, is_csv)),
             result => result.with_context(cannot_import)?,
         };
         let path = path.display().to_string();
@@ -84,23 +101,41 @@ impl Import {
                 ),
                 _ => format!("imported {path} as the database of {key:?} ({bytes} bytes)"),
             };
-            format!("{summary}\n{}", undo_hint(workload, key, point))
+            let creation = if is_csv && stamp.is_none() {
+                format!("created the database of {key:?}\n")
+            } else {
+                String::new()
+            };
+            format!("{creation}{summary}\n{}", undo_hint(workload, key, point))
         })
     }
 
     /// Builds and checks the new database. `base` is the database that a CSV file extends.
-    fn build<'a>(&'a self, source: &Source, base: Option<LocalCopy<'a>>) -> anyhow::Result<LocalCopy<'a>> {
+    fn build<'a>(
+        &'a self,
+        source: &Source,
+        base: Option<LocalCopy<'a>>,
+        migrations: &[MigrationScript],
+    ) -> anyhow::Result<LocalCopy<'a>> {
         let mut copy = match source {
             Source::Database { page_count } => self.load(*page_count)?,
             Source::Dump(dump) => self.load_dump(dump)?,
             Source::Csv { file, table } => {
                 let mut copy = base.map_or_else(|| LocalCopy::empty(&self.key), Ok)?;
-                csv_import::insert(&mut copy, file, table, self.append)?;
+                // As before a call, so that the rows go into the tables of the workload.
+                copy.set_migrations(migrations);
+                csv_import::insert(&mut copy, file, table, &self.csv)?;
                 copy.mark_as_imported()?;
                 copy
             }
         };
         check_integrity(&mut copy)?;
+        if !migrations.is_empty() && copy.execute(READ_HISTORY)?.is_err() {
+            output::print_stderr(
+                "shardloom: warning: the next call runs all migrations. If the file already has some of them, \
+                 record that with --mark-applied COUNT",
+            );
+        }
         if let Some(number) = self.applied {
             copy.execute(&mark_applied_script(number))?.map_err(|error| anyhow!(error.message))?;
         }
@@ -124,7 +159,7 @@ impl Import {
     }
 
     /// Returns the condition for the commit, and the data that it discards.
-    fn plan(&self, client: &Client) -> anyhow::Result<(CommitMode, Option<&'static str>)> {
+    fn plan(&self, client: &Client, is_csv: bool) -> anyhow::Result<(CommitMode, Option<&'static str>)> {
         if self.replacement == Replacement::Database
             && let Some(stamp) = read_stamp(client, &self.workload, &self.key)?
         {
@@ -137,19 +172,19 @@ impl Import {
             return Ok((CommitMode::Replace, exists.then_some("the database, values, timers and messages")));
         }
         // This only saves an upload. The commit checks again.
-        ensure!(!exists, self.conflict(CommitMode::IfAbsent));
+        ensure!(!exists, self.conflict(CommitMode::IfAbsent, is_csv));
         Ok((CommitMode::IfAbsent, None))
     }
 
-    fn conflict(&self, mode: CommitMode) -> anyhow::Error {
+    fn conflict(&self, mode: CommitMode, is_csv: bool) -> anyhow::Error {
         let Import { workload, key, .. } = self;
         match (mode, self.replacement) {
             (CommitMode::Database { .. }, _) => anyhow!(
                 "the database of {key:?} was written during the import, and was not replaced: try again, or \
                  stop the writes with `shardloom fence {workload}`"
             ),
-            (_, Replacement::Database) => anyhow!(
-                "{key:?} has data in {workload}, but no database to replace: create an empty one with \
+            (_, replacement) if replacement == Replacement::Database || is_csv => anyhow!(
+                "{key:?} has data in {workload}, but no database: create an empty one with \
                  --write 'PRAGMA user_version = 1'"
             ),
             _ => anyhow!(
@@ -202,4 +237,17 @@ fn check_integrity(copy: &mut LocalCopy<'_>) -> anyhow::Result<()> {
         "shardloom: warning: the file needs an SQLite extension, so its integrity was not checked",
     );
     Ok(())
+}
+
+fn has_rows(copy: &mut LocalCopy<'_>) -> anyhow::Result<bool> {
+    let list_probes = r#"SELECT format('SELECT 1 FROM "%w" LIMIT 1', name) FROM sqlite_schema
+        WHERE type = 'table' AND name != '_shardloom_migrations'"#;
+    for probe in copy.execute(list_probes)?.map_err(|error| anyhow!(error.message))? {
+        if let SqlValue::Text(probe) = probe
+            && copy.execute(&probe)?.is_ok_and(|row| !row.is_empty())
+        {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }

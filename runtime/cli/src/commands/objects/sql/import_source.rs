@@ -62,7 +62,10 @@ fn read_text(path: &Path) -> anyhow::Result<String> {
     text.ok_or_else(|| {
         let is_valid = |line: &&[u8]| str::from_utf8(line).is_ok() && !line.contains(&0);
         let line = 1 + bytes.split(|byte| *byte == b'\n').take_while(is_valid).count();
-        anyhow!("it is not an SQLite database, and line {line} is not UTF-8 text; save a dump or CSV file as UTF-8")
+        anyhow!(
+            "it is not an SQLite database, and line {line} is not UTF-8 text; save a dump or \
+             CSV file as UTF-8"
+        )
     })
 }
 

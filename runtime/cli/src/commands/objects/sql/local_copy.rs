@@ -9,7 +9,7 @@ use anyhow::Context;
 use shardloom_api::objects::{ROWS, RowsQuery};
 use shardloom_backup::files::RowSink;
 use shardloom_host::sql::{
-    DumpCheck, Migration, ResultSet, SqlCall, SqlError, SqlSession, SqlValue, Statement, write_import_mark,
+    DumpCheck, ResultSet, SqlCall, SqlError, SqlSession, SqlValue, Statement, write_import_mark,
 };
 use shardloom_host::{Clock, Limits};
 use shardloom_objects::StateView;
@@ -17,6 +17,7 @@ use shardloom_objects::memory::MemoryState;
 use shardloom_objects::object::{self, ObjectState};
 use shardloom_objects::sql_pages::{PAGE_BYTES, Page, PageFile};
 use shardloom_objects::transaction::Transaction;
+use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::objects::CommitMode;
 use tokio::runtime::Runtime;
 
@@ -88,8 +89,8 @@ impl<'a> LocalCopy<'a> {
     }
 
     /// The next statement applies these migrations, with the same rules as in a call.
-    pub(crate) fn set_migrations(&mut self, migrations: Vec<Migration>) {
-        self.session.set_migrations(migrations);
+    pub(crate) fn set_migrations(&mut self, migrations: &[MigrationScript]) {
+        self.session.set_migrations(migrations.iter().map(Into::into).collect());
     }
 
     /// Runs SQL, and returns the values of all rows.

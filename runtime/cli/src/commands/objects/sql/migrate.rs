@@ -8,15 +8,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use serde_json::json;
-use shardloom_api::Code;
+use shardloom_api::migrations::LIST;
 use shardloom_api::text::decode;
-use shardloom_host::sql::{Migration, SqlValue};
+use shardloom_api::{Code, workloads};
+use shardloom_host::sql::{SqlValue, migration_hashes};
+use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::objects::CommitMode;
 
 use super::local_copy::{LocalCopy, read_stamp};
 use crate::client::Client;
 use crate::commands::objects::past::undo_hint;
 use crate::global::Global;
+use crate::prompt::PromptMode;
 use crate::shard_work::with_retry_if;
 use crate::staged_object::is_rejection;
 use crate::{output, progress};
@@ -33,7 +36,16 @@ pub(crate) struct Migrate {
 impl Migrate {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let Migrate { workload, key, paths } = &self;
-        let (count_before, point) = migrate_copy(global, workload, key, read_migrations(paths)?)?;
+        let migrations = read_migrations(paths)?;
+        if let Ok((version, Some(deployed))) = deployed_migrations(&global.client()?, workload)
+            && !migration_hashes(&deployed).starts_with(&migration_hashes(&migrations))
+        {
+            PromptMode::detect(false).guard(&format!(
+                "these are not the migrations of version {version} of {workload}. Later versions must \
+                 have exactly these, or the statements of {key:?} fail."
+            ))?;
+        }
+        let (count_before, point) = migrate_copy(global, workload, key, &migrations)?;
         let count = paths.len();
         if let Some(last) = paths[..count_before].last() {
             output::print_stderr(format!(
@@ -59,7 +71,7 @@ pub(crate) fn migrate_copy(
     global: &Global,
     workload: &str,
     key: &str,
-    migrations: Vec<Migration>,
+    migrations: &[MigrationScript],
 ) -> anyhow::Result<(usize, Option<u64>)> {
     let total = migrations.len();
     let client = global.client()?;
@@ -84,7 +96,7 @@ pub(crate) fn migrate_copy(
 }
 
 /// Applies the missing migrations. Returns the numbers of recorded migrations before and after.
-fn apply(copy: &mut LocalCopy<'_>, migrations: Vec<Migration>) -> anyhow::Result<(usize, usize)> {
+fn apply(copy: &mut LocalCopy<'_>, migrations: &[MigrationScript]) -> anyhow::Result<(usize, usize)> {
     let count_applied = |copy: &mut LocalCopy<'_>| match copy.execute(COUNT_APPLIED)?.as_deref() {
         Ok([SqlValue::Integer(count)]) => Ok(usize::try_from(*count)?),
         Ok(_) => bail!("cannot count the applied migrations"),
@@ -104,7 +116,12 @@ fn upload(
     stamp: u128,
 ) -> anyhow::Result<Option<u64>> {
     let bytes = copy.bytes()?;
-    match copy.upload(client, workload, CommitMode::Database { stamp }) {
+    // Nodes of earlier releases have no history, and reject the mode for it.
+    let deployed = client.read(&workloads::LIST)?.value;
+    let has_history =
+        deployed.iter().any(|entry| entry.name == workload && entry.spec.history_seconds.is_some());
+    let mode = if has_history { CommitMode::Migration { stamp } } else { CommitMode::Database { stamp } };
+    match copy.upload(client, workload, mode) {
         Err(error) if is_rejection(&error, &[Code::Conflict]) => Err(anyhow!(
             "the database of {key:?} was written while its copy was migrated, so the copy was discarded. \
                  Run the command again. If calls keep writing, first deploy the version with the new migration"
@@ -115,7 +132,19 @@ fn upload(
     }
 }
 
-pub(crate) fn read_migrations(paths: &[PathBuf]) -> anyhow::Result<Vec<Migration>> {
+/// Returns a workload's current version, and its migrations if it lists them.
+pub(crate) fn deployed_migrations(
+    client: &Client,
+    workload: &str,
+) -> anyhow::Result<(u64, Option<Vec<MigrationScript>>)> {
+    let current = client.read_resource(&LIST, workload)?.value;
+    let migrations = current.migrations.map(|list| {
+        list.into_iter().map(|listed| MigrationScript { name: listed.name, script: listed.script }).collect()
+    });
+    Ok((current.version, migrations))
+}
+
+pub(crate) fn read_migrations(paths: &[PathBuf]) -> anyhow::Result<Vec<MigrationScript>> {
     check_distinct(paths)?;
     check_order(paths)?;
     paths.iter().map(|path| read_migration(path)).collect()
@@ -153,12 +182,12 @@ fn check_order(paths: &[PathBuf]) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn read_migration(path: &Path) -> anyhow::Result<Migration> {
+fn read_migration(path: &Path) -> anyhow::Result<MigrationScript> {
     let name = path.display().to_string();
     ensure!(!path.is_dir(), "{name} is a directory: pass its files, as in {}", path.join("*.sql").display());
     let is_down = path.file_name().is_some_and(|file| format!(".{}", file.display()).ends_with(".down.sql"));
     ensure!(!is_down, "{name} reverts a migration: pass only the files that the workload applies");
     let cannot_read = || format!("cannot read {name}");
     let script = decode(&fs::read(path).with_context(cannot_read)?).with_context(cannot_read)?;
-    Ok(Migration { name, script })
+    Ok(MigrationScript { name, script })
 }

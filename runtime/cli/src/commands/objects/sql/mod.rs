@@ -56,7 +56,10 @@ use crate::terminal;
   shardloom sql issues --all 'SELECT count(*) FROM issues' --csv
   shardloom sql issues acme --before-version 12 'SELECT * FROM issues' --inserts issues
   shardloom sql issues acme --migrate drizzle/*.sql")]
-#[command(group(ArgGroup::new("history").conflicts_with_all(["statement", "param", "timeout", "export", "past", "all", "format"])))]
+#[command(group(
+    ArgGroup::new("history")
+        .conflicts_with_all(["statement", "param", "timeout", "export", "past", "all", "format"])
+))]
 pub struct Sql {
     /// Workload name.
     workload: String,
@@ -71,18 +74,20 @@ pub struct Sql {
     /// Run the statement on every object that has a database, and add its key as the column `_key`.
     ///
     /// The command fails, and prints no rows, if the statement fails on any object.
-    #[arg(long, conflicts_with_all = ["statement", "file", "past", "inserts"])]
+    #[arg(long, conflicts_with_all = ["file", "past", "inserts"])]
     all: bool,
     /// With `--all`, read only the objects whose keys start with this prefix.
     #[arg(long)]
     prefix: Option<String>,
     /// With `--all`, the number of objects to read at a time, up to 64.
-    #[arg(long, value_name = "COUNT", default_value_t = all_objects::CONCURRENCY_DEFAULT, value_parser = all_objects::concurrency_parser())]
+    #[arg(long, value_name = "COUNT", default_value_t = all_objects::CONCURRENCY_DEFAULT)]
+    #[arg(value_parser = all_objects::concurrency_parser())]
     concurrency: usize,
     /// Print the result as CSV. Text that a spreadsheet would run as a formula gets a leading apostrophe.
     #[arg(long, group = "format", conflicts_with = "file")]
     csv: bool,
-    /// Print the result as a statement that inserts the rows into TABLE, except those whose unique keys exist.
+    /// Print the result as a statement that inserts the rows into TABLE, except those whose unique keys
+    /// exist.
     #[arg(long, value_name = "TABLE", group = "format", conflicts_with = "file")]
     inserts: Option<String>,
     #[command(flatten)]
@@ -102,12 +107,8 @@ pub struct Sql {
     /// Create the object from an SQLite file or an SQL dump, or add the rows of a CSV file to its database.
     #[arg(long, value_name = "FILE", group = "file", conflicts_with_all = ["statement", "param", "timeout", "past"])]
     import: Option<PathBuf>,
-    /// The table for the rows of a CSV file. Defaults to the file's name.
-    #[arg(long, value_name = "NAME", requires = "import")]
-    table: Option<String>,
-    /// Let `--import` add the rows of a CSV file to a table that already has rows.
-    #[arg(long, requires = "import", conflicts_with_all = ["force", "replace_database"])]
-    append: bool,
+    #[command(flatten)]
+    csv_flags: csv_import::CsvFlags,
     /// Let `--export` replace an existing file, or let `--import` replace an existing object, including its
     /// values, timers and messages.
     #[arg(long, requires = "file")]
@@ -133,9 +134,20 @@ impl Sql {
             "--json cannot be combined with --csv or --inserts"
         );
         if self.all {
+            ensure!(self.statement.is_none(), "--all takes no key: pass only the statement, in quotes");
             self.statement = self.key.take();
         }
         let key = self.key.take().unwrap_or_default();
+        if let Some(count) = self.mark_applied
+            && let Ok((version, Some(deployed))) =
+                migrate::deployed_migrations(&global.client()?, &self.workload)
+        {
+            ensure!(
+                usize::from(count) <= deployed.len(),
+                "version {version} has only {} migration(s), so --mark-applied {count} would skip a future one",
+                deployed.len()
+            );
+        }
         if let Some(path) = self.import {
             let replacement = match (self.force, self.replace_database) {
                 (true, _) => Replacement::Object,
@@ -148,8 +160,7 @@ impl Sql {
                 path,
                 replacement,
                 applied: self.mark_applied,
-                table: self.table,
-                append: self.append,
+                csv: self.csv_flags,
             }
             .run(global);
         }
@@ -196,7 +207,7 @@ impl Sql {
             execute(global, &workload, &request)?
         };
         let text = match self.inserts {
-            Some(table) => result_formats::to_insert(&result, &table),
+            Some(table) => result_formats::to_insert(&result, &table)?,
             None if self.csv => return global.output().print_reply(&result_formats::to_csv(&result)?),
             None if global.output().is_json() => escape_json(&serde_json::to_string(&result)?) + "\n",
             None => {
@@ -221,7 +232,10 @@ fn execute(global: &Global, workload: &str, request: &SqlRequest) -> anyhow::Res
         .header("content-type", "application/json")
         .deadline(LONG_TIMEOUT);
     let statement = request.statement.as_deref().unwrap_or_default();
-    let response = global.client()?.send(outgoing).map_err(|error| explain(error, statement))?;
+    let response = global.client()?.send(outgoing).map_err(|error| explain(error, statement));
+    let lacks_key = request.statement.is_none() && request.key.to_ascii_lowercase().starts_with("select ");
+    let response =
+        if lacks_key { response.context("pass a key or --all before the statement")? } else { response? };
     Ok(parse(&response.server, &response.body)?)
 }
 

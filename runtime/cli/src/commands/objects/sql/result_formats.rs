@@ -1,9 +1,12 @@
 //! Renders a result set for other programs: as CSV, or as a statement that inserts its rows.
 
+use anyhow::ensure;
 use shardloom_api::sql::{JsonSqlValue, SqlResult, encode_hex};
 use shardloom_api::text::is_layout;
 use shardloom_host::sql::quote_identifier;
 use shardloom_protocol::sql::SqlValue;
+
+use crate::output;
 
 pub(super) fn to_csv(result: &SqlResult) -> anyhow::Result<Vec<u8>> {
     let mut writer = csv::Writer::from_writer(Vec::new());
@@ -25,20 +28,36 @@ fn to_cell(text: &str) -> String {
 }
 
 /// Returns one statement, which skips the rows whose unique keys exist.
-pub(super) fn to_insert(result: &SqlResult, table: &str) -> String {
+pub(super) fn to_insert(result: &SqlResult, table: &str) -> anyhow::Result<String> {
+    for (index, name) in result.columns.iter().enumerate() {
+        ensure!(
+            !result.columns[..index].iter().any(|other| other.eq_ignore_ascii_case(name)),
+            "the result has two columns named {name:?}: select only the columns of {table:?}"
+        );
+    }
+    if result
+        .rows
+        .iter()
+        .flatten()
+        .any(|value| matches!(&value.0, SqlValue::Text(text) if text.contains(char::REPLACEMENT_CHARACTER)))
+    {
+        output::print_stderr(
+            "shardloom: warning: some text has U+FFFD, which replaces bytes that are not UTF-8",
+        );
+    }
     if result.rows.is_empty() {
-        return "-- no rows\n".to_owned();
+        return Ok("-- no rows\n".to_owned());
     }
     let columns = Vec::from_iter(result.columns.iter().map(|name| quote_identifier(name))).join(", ");
     let to_tuple = |row: &Vec<JsonSqlValue>| {
         format!("  ({})", Vec::from_iter(row.iter().map(|value| to_literal(&value.0))).join(", "))
     };
     let rows = Vec::from_iter(result.rows.iter().map(to_tuple)).join(",\n");
-    format!(
+    Ok(format!(
         "-- {} row(s)\nINSERT INTO {} ({columns}) VALUES\n{rows}\nON CONFLICT DO NOTHING;\n",
         result.rows.len(),
         quote_identifier(table)
-    )
+    ))
 }
 
 fn to_literal(value: &SqlValue) -> String {
