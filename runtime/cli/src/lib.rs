@@ -32,6 +32,7 @@ mod project;
 mod prompt;
 mod refresh;
 mod request;
+mod row_file;
 mod shard_work;
 mod shell;
 mod slow_request;

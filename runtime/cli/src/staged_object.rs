@@ -57,7 +57,7 @@ impl<'a> StagedRestore<'a> {
             // If this fails too, the owner discards the staged rows after their TTL.
             let _ = self.send(StagedRestoreStep::End, None, &[], SHORT_TIMEOUT);
         })?;
-        let spinner = progress::spinner("switching to the restored rows");
+        let spinner = progress::spinner("committed; switching to the restored rows");
         let end = self.run("waiting for the switch", StagedRestoreStep::End, None, &[]);
         spinner.finish_and_clear();
         if let Err(error) = end {

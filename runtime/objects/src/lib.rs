@@ -12,6 +12,7 @@
 //! - [`outbox`]: sending messages; [`inbox`]: receiving them;
 //! - [`transaction`] with [`limits`] and [`scan`]: a call's reads and writes; [`call`]: its other imports;
 //!   [`quota`]: which rows count towards the state limit; [`sql_pages`]: the rows of an SQL database;
+//!   [`page_file`]: that database as a call sees it;
 //! - [`sweep`]: removing expired values; [`unexpired`]: hiding them until then; [`erasure`]: erasing an
 //!   object;
 //! - [`queries`]: read-only calls; [`feed`]: events on the owner; [`subscription`]: events on a subscriber's
@@ -46,6 +47,7 @@ pub mod messages;
 pub mod object;
 pub mod object_size;
 pub mod outbox;
+pub mod page_file;
 pub mod parts;
 pub mod queries;
 pub mod quota;

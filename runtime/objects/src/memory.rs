@@ -6,6 +6,7 @@ use std::ops::Bound::{Excluded, Included, Unbounded};
 
 use bytes::Bytes;
 
+use crate::object_size;
 use crate::state::{StateError, StateView, Write};
 
 /// An in-memory [`StateView`].
@@ -66,6 +67,10 @@ impl StateView for MemoryState {
         bytes: usize,
     ) -> Result<Vec<(Bytes, Bytes)>, StateError> {
         Ok(page(self.range(start, end).rev().take(rows), bytes))
+    }
+
+    fn object_bytes(&self, key: &str) -> Result<u64, StateError> {
+        object_size::measure(self, key)
     }
 
     fn bytes(&self) -> u64 {

@@ -22,7 +22,7 @@ pub(crate) fn row_bytes(row: &[u8], value: Option<&[u8]>) -> Result<i64, StateEr
 }
 
 /// Measures an object in a workload's state.
-pub fn measure(view: &(impl StateView + ?Sized), key: &str) -> Result<u64, StateError> {
+pub fn measure(view: &dyn StateView, key: &str) -> Result<u64, StateError> {
     let (rows, database) = (object::range(key), sql_pages::object_range(key));
     let prefix_bytes = rows.start.len();
     let head = [&database.start[..], sql_pages::HEAD_KEY].concat();

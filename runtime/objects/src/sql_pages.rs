@@ -13,18 +13,14 @@
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use bytes::Bytes;
 
-use crate::call::ImportResult;
 use crate::key_layout::{KeySpace, split_bucket_and_key};
-use crate::limits::{BATCH_BYTES_MAX, Rejection};
 use crate::object;
 use crate::parts::UNSPLIT_BYTES_MAX;
 use crate::state::StateError;
-use crate::transaction::Transaction;
 
 /// The bucket of the database. Guests cannot open it.
 pub const BUCKET: &str = "$sql";
@@ -33,12 +29,9 @@ pub const HEAD_KEY: &[u8] = b"head";
 pub const PAGE_BYTES: usize = 4096;
 
 const FILE_HEADER_BYTES: usize = 100;
-const PAGE_KEY_BYTES: usize = 8;
+pub(crate) const PAGE_KEY_BYTES: usize = 8;
 /// The offset of the number of free pages in the file header.
 const FREE_PAGES_OFFSET: usize = 36;
-/// The limit on buffered pages, as a multiple of the highest `batch_bytes`. A statement may still free pages
-/// that it has written.
-const PENDING_FACTOR: u64 = 2;
 /// The unit in which gaps are searched.
 const WORD_BYTES: usize = 8;
 
@@ -49,25 +42,11 @@ pub type Page = [u8; PAGE_BYTES];
 pub struct Head {
     pub stamp: u128,
     pub page_count: u32,
-    file_header: [u8; FILE_HEADER_BYTES],
-}
-
-/// The file as one call sees it. Writes are buffered until [`PageFile::flush`].
-#[derive(Debug)]
-pub struct PageFile {
-    space: KeySpace,
-    /// The head in the call's transaction.
-    stored: Option<Head>,
-    head: Head,
-    /// The rows that differ from those in the transaction. `None` is a page of zeros.
-    pending: BTreeMap<u32, Option<Bytes>>,
-    pending_bytes: u64,
-    /// Whether the next flush may exceed the quotas. It never applies to a new database.
-    pub is_quota_exempt: bool,
+    pub(crate) file_header: [u8; FILE_HEADER_BYTES],
 }
 
 impl Head {
-    const EMPTY: Head = Head { stamp: 0, page_count: 0, file_header: [0; FILE_HEADER_BYTES] };
+    pub(crate) const EMPTY: Head = Head { stamp: 0, page_count: 0, file_header: [0; FILE_HEADER_BYTES] };
 
     /// Returns the head of a file without pages. `stamp` must never have been used.
     pub fn new(stamp: u128) -> Head {
@@ -144,7 +123,12 @@ pub fn decode_page(head: &Head, number: u32, row: Option<&[u8]>) -> Result<Box<P
     decode_into(head, number, row, &mut page).map(|()| page)
 }
 
-fn decode_into(head: &Head, number: u32, row: Option<&[u8]>, page: &mut Page) -> Result<(), StateError> {
+pub(crate) fn decode_into(
+    head: &Head,
+    number: u32,
+    row: Option<&[u8]>,
+    page: &mut Page,
+) -> Result<(), StateError> {
     let parts = row.unwrap_or(&[0, 0]).split_first_chunk().and_then(|(offset, data)| {
         let gap_bytes = PAGE_BYTES.checked_sub(data.len())?;
         Some((data.split_at_checked(u16::from_be_bytes(*offset).into())?, gap_bytes))
@@ -183,132 +167,4 @@ fn encode_page(page: &Page) -> Option<Bytes> {
 pub(crate) fn pages_per_entry_max(object_key: &str) -> usize {
     let row_key_bytes = (object_key.len() + 2) + (BUCKET.len() + 2) + PAGE_KEY_BYTES;
     UNSPLIT_BYTES_MAX / (3 * row_key_bytes + 104)
-}
-
-impl PageFile {
-    /// Opens the file of the call's object.
-    pub fn open(transaction: &Transaction) -> ImportResult<PageFile> {
-        if !transaction.view.is_object() {
-            let message = "SQL requires object scope, but this workload uses shard scope: set \
-                           `state_scope = \"object\"` in shardloom.toml, or deploy with `--state-scope object`";
-            return Ok(Err(Rejection::Invalid(message.into())));
-        }
-        let space = key_space();
-        let stored = transaction.get(&space, HEAD_KEY)?.map(|row| Head::decode(&row)).transpose()?;
-        let head = stored.clone().unwrap_or(Head::EMPTY);
-        Ok(Ok(PageFile {
-            space,
-            stored,
-            head,
-            pending: BTreeMap::new(),
-            pending_bytes: 0,
-            is_quota_exempt: false,
-        }))
-    }
-
-    /// Returns the stamp that identifies the contents, or `None` if there is no file or it has buffered
-    /// writes.
-    pub fn stamp(&self) -> Option<u128> {
-        self.stored.as_ref().filter(|_| !self.has_changes()).map(|head| head.stamp)
-    }
-
-    pub fn page_count(&self) -> u32 {
-        self.head.page_count
-    }
-
-    pub fn has_changes(&self) -> bool {
-        !self.pending.is_empty() || self.head != *self.stored.as_ref().unwrap_or(&Head::EMPTY)
-    }
-
-    pub fn read(&self, transaction: &Transaction, number: u32, page: &mut Page) -> Result<(), StateError> {
-        let row = match self.pending.get(&number) {
-            Some(row) => row.clone(),
-            None => self.stored_row(transaction, number)?,
-        };
-        decode_into(&self.head, number, row.as_deref(), page)
-    }
-
-    pub fn pending_bytes(&self) -> u64 {
-        self.pending_bytes
-    }
-
-    /// Returns whether [`PageFile::read_stored`] returns the page's current contents.
-    pub fn is_stored(&self, number: u32) -> bool {
-        number > 1 && !self.pending.contains_key(&number)
-    }
-
-    /// Reads a page as of the last flush.
-    pub fn read_stored(
-        &self,
-        transaction: &Transaction,
-        number: u32,
-        page: &mut Page,
-    ) -> Result<(), StateError> {
-        decode_into(&self.head, number, self.stored_row(transaction, number)?.as_deref(), page)
-    }
-
-    /// Drops the buffered writes.
-    pub fn discard(&mut self) {
-        self.head = self.stored.clone().unwrap_or(Head::EMPTY);
-        self.pending.clear();
-        self.pending_bytes = 0;
-    }
-
-    /// Buffers a page, and extends the file to include it. After a rejection, the writes must be discarded.
-    pub fn write(&mut self, transaction: &Transaction, number: u32, page: &Page) -> ImportResult<()> {
-        let row = self.head.add_page(number, page);
-        self.buffer(transaction, number, row)
-    }
-
-    /// Shortens the file. After a rejection, the writes must be discarded.
-    pub fn truncate(&mut self, transaction: &Transaction, page_count: u32) -> ImportResult<()> {
-        while self.head.page_count > page_count {
-            if let Err(rejection) = self.write(transaction, self.head.page_count, &[0; PAGE_BYTES])? {
-                return Ok(Err(rejection));
-            }
-            self.head.page_count -= 1;
-        }
-        Ok(Ok(()))
-    }
-
-    /// Moves all buffered writes into the transaction, or none of them. `stamp` must never have been used.
-    /// After a rejection, the writes must be discarded.
-    pub fn flush(&mut self, transaction: &mut Transaction, stamp: u128) -> ImportResult<()> {
-        if !self.has_changes() {
-            return Ok(Ok(()));
-        }
-        let head = Head { stamp, ..self.head.clone() };
-        let pages = self.pending.iter().map(|(number, row)| (page_key(*number).to_vec(), row.clone()));
-        let mut rows: Vec<_> = pages.chain([(HEAD_KEY.to_vec(), Some(head.encode()))]).collect();
-        // Removals go first, because they reduce the size of the batch.
-        rows.sort_by_key(|(_, row)| row.is_some());
-        let result =
-            transaction.set_pages(&self.space, rows, self.is_quota_exempt && self.stored.is_some())?;
-        if result.is_ok() {
-            self.stored = Some(head);
-            self.discard();
-        }
-        Ok(result)
-    }
-
-    fn stored_row(&self, transaction: &Transaction, number: u32) -> Result<Option<Bytes>, StateError> {
-        match &self.stored {
-            Some(head) if number <= head.page_count => transaction.get(&self.space, &page_key(number)),
-            _ => Ok(None),
-        }
-    }
-
-    fn buffer(&mut self, transaction: &Transaction, number: u32, row: Option<Bytes>) -> ImportResult<()> {
-        let size = |row: &Option<Bytes>| (PAGE_KEY_BYTES + row.as_ref().map_or(0, Bytes::len)) as u64;
-        self.pending_bytes -= self.pending.remove(&number).as_ref().map_or(0, size);
-        // A rollback writes the old pages again, and must leave nothing to commit.
-        if row == self.stored_row(transaction, number)? {
-            return Ok(Ok(()));
-        }
-        self.pending_bytes += size(&row);
-        self.pending.insert(number, row);
-        let limits = transaction.limits;
-        let fits = self.pending_bytes <= PENDING_FACTOR * limits.batch_bytes.max(BATCH_BYTES_MAX);
-        Ok(if fits { Ok(()) } else { Err(limits.batch_too_large(self.pending_bytes)) })
-    }
 }

@@ -53,9 +53,10 @@ pub trait StateView: Send + Sync {
         0
     }
 
-    /// Returns the [size](crate::object_size) of an object in a workload's state.
-    fn object_bytes(&self, key: &str) -> Result<u64, StateError> {
-        crate::object_size::measure(self, key)
+    /// Returns the [size](crate::object_size) of an object in a workload's state, or 0 if the view has no
+    /// quotas.
+    fn object_bytes(&self, _key: &str) -> Result<u64, StateError> {
+        Ok(0)
     }
 
     /// Returns the size of the object whose state this is, or 0 for the state of a shard.

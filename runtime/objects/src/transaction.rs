@@ -23,11 +23,10 @@ use shardloom_protocol::live::FeedEntry;
 use crate::expiry::ttl_row;
 use crate::key_layout::KeySpace;
 use crate::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Rejection, WriteLimits};
-use crate::sql_pages::HEAD_KEY;
-
 use crate::rows::{EVENTS, next_key};
 use crate::scan::{PageBuilder, ScanMode, ScanPage};
 use crate::sockets::NewSocket;
+use crate::sql_pages::HEAD_KEY;
 use crate::state::{StateError, StateView, Write};
 
 /// The buffered changes of a running call.

@@ -2,7 +2,7 @@
 
 use std::mem::{replace, take};
 
-use shardloom_objects::sql_pages::PageFile;
+use shardloom_objects::page_file::PageFile;
 
 use super::call_scope::CallScope;
 use super::sandbox::{ConnectionState, NEW_CALL, REOPEN, Sandbox};

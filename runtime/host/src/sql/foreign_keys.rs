@@ -1,17 +1,14 @@
 //! Checks the foreign keys that migrations may have violated. A check of the whole database would exceed the
 //! deadline on a large object, however little the migrations have changed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
 use super::error::CONSTRAINT_FOREIGNKEY;
 use super::lexer::{quote_identifier, starts_with, statements, tokenize};
+use super::table_changes::{TableChange, TableChanges};
 use super::{SqlError, SqlResult, SqlValue, Statement};
-
-/// The codes of SQLite's authorizer.
-const DELETE: u32 = 9;
-const INSERT: u32 = 18;
 
 const LIST_DEFINITIONS: &str = "SELECT tbl_name, sql FROM sqlite_schema WHERE sql LIKE '%replace%'";
 /// One row per column of a foreign key. The last value says whether that column is generated on either side.
@@ -25,62 +22,18 @@ const LIST_REFERENCES: &str = r#"
     WHERE child.type = 'table' AND child.rootpage > 0 ORDER BY 1, 2"#;
 const FIND_ORPHAN: &str = r#"SELECT "table", parent FROM pragma_foreign_key_check(?) LIMIT 1"#;
 
-/// The changes of migrations, by the lowercase name of the table.
-#[derive(Debug, Default)]
-pub(super) struct TableChanges(BTreeMap<String, TableChange>);
-
-#[derive(Clone, Debug, Default)]
-struct TableChange {
-    has_inserts: bool,
-    has_deletes: bool,
-    /// Whether the other fields are incomplete, because the table's name or columns have changed.
-    is_altered: bool,
-    updated_columns: BTreeSet<String>,
-    /// The lowest and the highest ID of the inserted and updated rows.
-    rowids: Option<(i64, i64)>,
-}
-
-impl TableChanges {
-    pub(super) fn note_action(&mut self, action: u32, table: String, column: &str) {
-        let change = self.table(table);
-        match action {
-            INSERT => change.has_inserts = true,
-            DELETE => change.has_deletes = true,
-            _ => drop(change.updated_columns.insert(column.to_ascii_lowercase())),
+/// Returns the words of the statements that rename a changed table or its columns, or add a reference.
+fn altered_words(changes: &TableChanges, scripts: &str) -> BTreeSet<String> {
+    let mut altered = BTreeSet::new();
+    for statement in statements(scripts).filter(|statement| starts_with(statement, "alter table")) {
+        let named = words(statement);
+        // A later statement may rename the result of an earlier one.
+        let is_changed = !altered.is_empty() || changes.0.keys().any(|table| words(table).is_subset(&named));
+        if named.contains("rename") && is_changed || may_add_references(statement) {
+            altered.extend(named);
         }
     }
-
-    pub(super) fn note_row(&mut self, table: String, rowid: i64) {
-        let (low, high) = self.table(table).rowids.get_or_insert((rowid, rowid));
-        (*low, *high) = (rowid.min(*low), rowid.max(*high));
-    }
-
-    fn table(&mut self, mut name: String) -> &mut TableChange {
-        name.make_ascii_lowercase();
-        self.0.entry(name).or_default()
-    }
-
-    /// Returns the words of the statements that rename a changed table or its columns, or add a reference.
-    fn altered_words(&self, scripts: &str) -> BTreeSet<String> {
-        let mut altered = BTreeSet::new();
-        for statement in statements(scripts).filter(|statement| starts_with(statement, "alter table")) {
-            let named = words(statement);
-            // A later statement may rename the result of an earlier one.
-            let is_changed = !altered.is_empty() || self.0.keys().any(|table| words(table).is_subset(&named));
-            if named.contains("rename") && is_changed || may_add_references(statement) {
-                altered.extend(named);
-            }
-        }
-        altered
-    }
-}
-
-impl TableChange {
-    fn updates(&self, column: &str, is_generated: bool) -> bool {
-        self.updated_columns
-            .iter()
-            .any(|updated| is_generated || updated == "rowid" || updated.eq_ignore_ascii_case(column))
-    }
+    altered
 }
 
 /// Fails if the scripts have left a row that refers to a missing row.
@@ -102,7 +55,7 @@ pub(super) async fn check(
     {
         changes.0.values_mut().for_each(|change| change.has_deletes = true);
     }
-    let altered = changes.altered_words(scripts);
+    let altered = altered_words(&changes, scripts);
     let change_of = |table: &str| TableChange {
         is_altered: words(table).is_subset(&altered),
         ..changes.0.get(&table.to_ascii_lowercase()).cloned().unwrap_or_default()

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use shardloom_objects::sql_pages::{PAGE_BYTES, Page, PageFile};
+use shardloom_objects::page_file::PageFile;
+use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
 use shardloom_objects::transaction::Transaction;
 
 use super::call_scope::CallScope;

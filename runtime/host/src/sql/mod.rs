@@ -25,6 +25,7 @@ mod results;
 mod sandbox;
 mod script;
 mod session;
+mod table_changes;
 mod values;
 
 pub use crate::bindings::sql::shardloom::shard::sql::{Migration, ResultSet, SqlError, SqlValue};

@@ -4,14 +4,15 @@ use std::ffi::CStr;
 use std::mem::take;
 
 use shardloom_objects::call::ImportResult;
-use shardloom_objects::sql_pages::{PAGE_BYTES, Page, PageFile};
+use shardloom_objects::page_file::PageFile;
+use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
 use shardloom_objects::transaction::Transaction;
 use wasmtime::{Caller, Linker, Memory, Store, TypedFunc, format_err};
 
 use super::call_scope::CallScope;
 use super::error::{NOMEM, TOOBIG};
-use super::foreign_keys::TableChanges;
 use super::results::ResultBuilder;
+use super::table_changes::TableChanges;
 use super::{ResultSet, SqlEngine, SqlError, SqlResult, SqlValue, Statement};
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;

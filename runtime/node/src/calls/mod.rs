@@ -19,6 +19,7 @@
 
 pub mod cancel_handle;
 pub mod follow_up;
+mod history_writes;
 pub mod idempotency;
 pub mod in_flight;
 pub mod load_reports;

@@ -20,7 +20,7 @@ use shardloom_objects::sql_pages::{self, Head};
 use shardloom_objects::timers::ERASING;
 use shardloom_objects::{extract, key_layout, staged_restore};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges, SizeSubject};
+use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges};
 use shardloom_protocol::peer::{NodePage, TransferError, rpc};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
@@ -32,7 +32,6 @@ use tokio::time::{Instant, sleep};
 use super::bytes_as_text::{escape, unescape};
 use super::internal_call::{restore_point, run, run_audited};
 use super::paging::{self, PEER_TIMEOUT};
-use super::sizes;
 use crate::access::AuthorizedAction;
 use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::object_key;
@@ -71,12 +70,6 @@ pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Re
     let limit = paging::page_size(query.limit);
     let params =
         ObjectsRequest { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
-    match (query.history, query.version) {
-        (true, version) => return sizes::list(server, params, SizeSubject::History { version }).await,
-        (false, Some(_)) => return Err(Problem::new(Code::BadRequest, "version requires history=true")),
-        _ if query.sizes => return sizes::list(server, params, SizeSubject::State).await,
-        _ => {}
-    }
     let (objects, unknown) = page(server, &params).await;
     check_not_restoring(&server.cluster.view(), name)?;
     let next = objects.last().filter(|_| objects.len() == limit).cloned();

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use shardloom_api::objects::Objects;
+use shardloom_api::objects::{ObjectListQuery, Objects};
 use shardloom_control::features;
 use shardloom_objects::{StateError, history, object_size};
 use shardloom_protocol::objects::{ObjectsRequest, SizeSubject, SizesRequest};
@@ -34,11 +34,17 @@ impl PagedRow for SizedKey {
     }
 }
 
-pub(super) async fn list(
-    server: &NodeServer,
-    page: ObjectsRequest,
-    subject: SizeSubject,
-) -> Result<Objects, Problem> {
+/// Like [`inspect::list`], but with sizes if the query requests them.
+pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Result<Objects, Problem> {
+    let subject = match (query.history, query.version) {
+        (true, version) => SizeSubject::History { version },
+        (false, Some(_)) => return Err(Problem::new(Code::BadRequest, "version requires history=true")),
+        _ if query.sizes => SizeSubject::State,
+        _ => return inspect::list(server, name, query).await,
+    };
+    inspect::object_scoped_workload(server, name)?;
+    let limit = paging::page_size(query.limit);
+    let page = ObjectsRequest { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
     let is_reached = builds::wait_for_level(&server.cluster, features::OBJECT_COMMANDS).await;
     is_reached.map_err(|message| Problem::new(Code::Refused, message))?;
     let view = server.cluster.view();

@@ -8,6 +8,8 @@ use super::*;
 use crate::limits::WriteLimits;
 use crate::memory::MemoryState;
 use crate::object::{ObjectState, scope_writes};
+use crate::page_file::PageFile;
+use crate::transaction::Transaction;
 use shardloom_protocol::workload::StateScope;
 
 const KEY: &str = "ada";

@@ -4,7 +4,6 @@
 use bytes::Bytes;
 
 use super::{ChangeKind, Transaction};
-use crate::call::ImportResult;
 use crate::limits::Rejection;
 use crate::object_size;
 use crate::parts::{PART_BYTES, is_value};
@@ -31,7 +30,7 @@ impl Transaction {
         value: Option<&[u8]>,
         kind: ChangeKind,
         set_bytes: u64,
-    ) -> ImportResult<()> {
+    ) -> Result<Result<(), Rejection>, StateError> {
         if kind == ChangeKind::Page || key.starts_with(&ERASED) {
             return Ok(Ok(()));
         }

@@ -7,8 +7,8 @@ use shardloom_api::text::escape_bytes;
 use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::sql_pages::{self, Head};
 
-use super::past::{PastFlags, undo_hint};
 use crate::client::{ClientError, LONG_TIMEOUT};
+use crate::commands::data::restore::past::{PastFlags, undo_hint};
 use crate::global::Global;
 use crate::shell::quote;
 use crate::table::{Align, Table, truncate};

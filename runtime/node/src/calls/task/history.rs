@@ -20,8 +20,8 @@ use super::call::CallContext;
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
 use super::write::{CallChanges, HistoryMode};
+use crate::calls::history_writes::random_id;
 use crate::calls::request::CallKind;
-use crate::calls::shard_history::random_id;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 

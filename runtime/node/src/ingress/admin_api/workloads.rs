@@ -18,7 +18,7 @@ use shardloom_protocol::workload::WorkloadSpec;
 use super::status::format_node_ids;
 use crate::access::AuthorizedAction;
 use crate::ingress::admin_request::{AdminRequest, redact_values};
-use crate::objects::inspect;
+use crate::objects::{inspect, sizes};
 use crate::operate::deploy::{self, FunctionChoice, Rollout};
 use crate::operate::state::usage::{StateUsage, collect_usage};
 use crate::operate::status::version_stats;
@@ -188,7 +188,7 @@ pub async fn objects(
     server: Arc<NodeServer>,
     request: AdminRequest<ObjectListQuery>,
 ) -> Result<Objects, Problem> {
-    inspect::list(&server, &request.parameter, request.query).await
+    sizes::list(&server, &request.parameter, request.query).await
 }
 
 /// `GET /v1/workloads/{name}/rows?key=KEY`

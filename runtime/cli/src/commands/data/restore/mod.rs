@@ -6,10 +6,11 @@ mod config;
 mod full;
 mod object;
 pub(super) mod partial;
+pub(crate) mod past;
 pub(super) mod reshard;
 mod rewind;
 mod saved_object;
-pub(crate) mod selector;
+mod selector;
 pub(super) mod steps;
 mod versions;
 
@@ -28,11 +29,11 @@ use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use super::backup::describe_partial;
 use crate::client::Client;
-use crate::commands::objects::past::{PastFlags, undo_hint};
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::{access_changes, operation_client, output};
 use full::{RestoreJob, abort};
+use past::{PastFlags, undo_hint};
 use reshard::FunctionOverride;
 use saved_object::SavedObject;
 use selector::ObjectSelector;
@@ -41,7 +42,7 @@ use steps::VerifiedBackup;
 const PAUSED_UNTIL_DEPLOYED: &str =
     "\ntimers and messages are paused: after you deploy a workload, run `shardloom resume WORKLOAD`";
 
-/// Restore a cluster, workload or object from a backup, or an object from its history.
+/// Restore data from a backup, or an object from its history.
 ///
 /// The backup is validated before anything is written, and every restored row is read back and verified. All
 /// workloads then start at the same time. Their versions, canaries and required labels are also restored.
@@ -136,6 +137,9 @@ impl Restore {
                 return rewind::copy(global, &client, &self.past.read(global, workload, key)?, copy_key);
             }
             if self.directory.is_none() {
+                if let Some(version) = self.past.before_version {
+                    rewind::warn_if_deployed(&client, workload, version)?;
+                }
                 return rewind::rewind(
                     global,
                     &client,

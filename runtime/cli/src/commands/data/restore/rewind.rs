@@ -2,16 +2,17 @@
 
 use anyhow::{Context, bail, ensure};
 use serde_json::json;
-use shardloom_api::Code;
 use shardloom_api::calendar::{format_utc, now_unix_ms};
+use shardloom_api::{Code, migrations};
 use shardloom_backup::files::RowSink;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{Timer, TimerName};
 use shardloom_protocol::objects::CommitMode;
 
+use super::past::{PastObject, undo_hint};
 use crate::client::Client;
-use crate::commands::objects::past::{PastObject, undo_hint};
 use crate::global::Global;
+use crate::output;
 use crate::prompt::PromptMode;
 use crate::staged_object::{ObjectContents, StagedRestore, is_rejection};
 
@@ -43,6 +44,17 @@ pub(super) fn rewind(
     global.output().print(&reply, || {
         format!("rewound {key:?} in {workload} to {time}\n{}", undo_hint(workload, key, point))
     })
+}
+
+/// Warns if the version whose writes are undone can repeat them.
+pub(super) fn warn_if_deployed(client: &Client, workload: &str, version: u64) -> anyhow::Result<()> {
+    if client.read_resource(&migrations::LIST, workload)?.value.version == version {
+        output::print_stderr(format!(
+            "shardloom: warning: version {version} is still deployed, so the next call runs its migrations \
+             and code again. First run `shardloom rollback {workload}`"
+        ));
+    }
+    Ok(())
 }
 
 pub(super) fn copy(

@@ -1,18 +1,20 @@
 //! Finds one object in a backup, and streams its rows.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
 
 use anyhow::ensure;
 use bytes::Bytes;
 use shardloom_backup::files::RowSink;
 use shardloom_backup::manifest::ShardEntry;
 use shardloom_backup::sent_messages;
-use shardloom_objects::extract::enqueue_in_flight;
+use shardloom_objects::extract::{enqueue_in_flight, is_shared_row};
 use shardloom_objects::extract_reader::{self, ObjectExtract};
 use shardloom_objects::rows::RowKind;
 use shardloom_protocol::shard_file::StateRow;
 
 use super::reshard;
+use super::selector::ObjectSelector;
 use super::steps::VerifiedBackup;
 use crate::client::Client;
 
@@ -97,7 +99,7 @@ impl<'a> SavedObject<'a> {
 }
 
 /// Passes a workload's rows on one shard to `sink`.
-pub(super) fn read_shard(
+fn read_shard(
     backup: &VerifiedBackup,
     workload: &str,
     entry: &ShardEntry,
@@ -107,4 +109,35 @@ pub(super) fn read_shard(
         (name, key) if name == workload => sink(key, row.value.clone()),
         _ => Ok(()),
     })
+}
+
+/// Passes the object's values and timers to `sink`. Returns the backup that has them.
+pub(super) fn read_state(
+    object: ObjectSelector<'_>,
+    location: &Path,
+    own_cluster: Option<&str>,
+    sink: &mut RowSink<'_>,
+) -> anyhow::Result<VerifiedBackup> {
+    let ObjectSelector { workload, key, .. } = object;
+    let backup = VerifiedBackup::open_part(location, own_cluster, Some(object))?;
+    let mut exists = false;
+    for (entry, _) in backup
+        .manifest
+        .shards
+        .iter()
+        .zip(&backup.contents)
+        .filter(|(_, contents)| contents.names.contains(workload))
+    {
+        let rows: &extract_reader::ShardRows<'_, anyhow::Error> =
+            &|sink| read_shard(&backup, workload, entry, sink);
+        if let Some(extract) = ObjectExtract::find(key, rows)?.filter(ObjectExtract::has_data) {
+            extract.read(rows, &mut |key, value| {
+                if is_shared_row(&key) { Ok(()) } else { sink(StateRow { key, value }) }
+            })?;
+            exists = true;
+            break;
+        }
+    }
+    ensure!(exists, "the backup {} has no object {key:?} of {workload}", backup.location.display());
+    Ok(backup)
 }

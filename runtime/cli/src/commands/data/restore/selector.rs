@@ -1,20 +1,12 @@
 //! Locates one object in a backup, so that only its shard has to be read.
 
-use std::path::Path;
-
 use anyhow::{Context, ensure};
 use shardloom_api::calendar::format_utc;
-use shardloom_backup::files::RowSink;
 use shardloom_backup::manifest::BackupManifest;
-use shardloom_objects::extract::is_shared_row;
-use shardloom_objects::extract_reader::{ObjectExtract, ShardRows};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::shard_file::StateRow;
+use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_sharding::key::shard_of_str;
 
-use super::reshard::function_of;
-use super::saved_object::read_shard;
-use super::steps::VerifiedBackup;
 use crate::compiled_function::CompiledFunction;
 
 #[derive(Clone, Copy)]
@@ -61,34 +53,14 @@ impl ObjectSelector<'_> {
         );
         Ok(Some(shard))
     }
+}
 
-    /// Passes the object's values and timers to `sink`. Returns the backup that has them.
-    pub(crate) fn read(
-        self,
-        location: &Path,
-        own_cluster: Option<&str>,
-        sink: &mut RowSink<'_>,
-    ) -> anyhow::Result<VerifiedBackup> {
-        let ObjectSelector { workload, key, .. } = self;
-        let backup = VerifiedBackup::open_part(location, own_cluster, Some(self))?;
-        let mut exists = false;
-        for (entry, _) in backup
-            .manifest
-            .shards
-            .iter()
-            .zip(&backup.contents)
-            .filter(|(_, contents)| contents.names.contains(workload))
-        {
-            let rows: &ShardRows<'_, anyhow::Error> = &|sink| read_shard(&backup, workload, entry, sink);
-            if let Some(extract) = ObjectExtract::find(key, rows)?.filter(ObjectExtract::has_data) {
-                extract.read(rows, &mut |key, value| {
-                    if is_shared_row(&key) { Ok(()) } else { sink(StateRow { key, value }) }
-                })?;
-                exists = true;
-                break;
-            }
+pub(super) fn function_of(saved: &SavedWorkloadState) -> Option<Digest> {
+    match saved {
+        SavedWorkloadState::Deployed(workload) => function_of(&workload.undeployed()),
+        SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
+            remains.shard_function
         }
-        ensure!(exists, "the backup {} has no object {key:?} of {workload}", backup.location.display());
-        Ok(backup)
+        SavedWorkloadState::Rows => None,
     }
 }

@@ -107,7 +107,14 @@ impl Migrate {
         }
         let summary = Summary::new(mode, &request.migrations, total, keys.into_iter().zip(reports));
         global.output().print(&serde_json::to_value(&summary)?, || summary.describe())?;
-        ensure!(summary.failed.is_empty(), "the migrations fail on {} object(s)", summary.failed.len());
+        let has_files =
+            self.sources.iter().any(|path| path.extension().is_some_and(|extension| extension == "sql"));
+        let hint = if has_files && summary.succeeded == 0 {
+            ". The files must be all migrations, oldest first"
+        } else {
+            ""
+        };
+        ensure!(summary.failed.is_empty(), "the migrations fail on {} object(s){hint}", summary.failed.len());
         if mode == Mode::DryRun { check_new_object(&request.migrations) } else { Ok(()) }
     }
 }

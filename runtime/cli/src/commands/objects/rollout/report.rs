@@ -31,7 +31,7 @@ pub(super) struct Summary {
     without_database: usize,
     up_to_date: usize,
     /// The objects whose pending migrations succeeded.
-    succeeded: usize,
+    pub(super) succeeded: usize,
     /// The number of objects by the number of migrations that they have after the command.
     at_migration: BTreeMap<usize, usize>,
     pub(super) failed: Vec<Failure>,

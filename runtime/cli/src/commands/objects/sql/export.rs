@@ -2,27 +2,20 @@
 //! nothing behind. Only a complete database is copied to the destination.
 
 use std::fs::{self, File};
-use std::io::{self, IsTerminal, Read, Seek};
+use std::io::{self, IsTerminal};
 use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use serde_json::json;
-use shardloom_api::objects::ObjectQuery;
-use shardloom_api::sql::EXPORT;
 use shardloom_host::sql::clear_import_mark;
 use shardloom_objects::sql_pages::PAGE_BYTES;
 
+use super::download::download;
 use super::file_header;
 use super::past_database;
-use crate::client::{ClientError, OutgoingRequest};
-use crate::commands::objects::past::PastFlags;
+use crate::commands::data::restore::past::PastFlags;
 use crate::global::Global;
-use crate::progress;
-
-/// The maximum time without data. A node gives up sooner on a shard that has no owner.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Export {
     pub(super) workload: String,
@@ -96,34 +89,4 @@ impl Export {
         if self.may_replace { copy.persist(&self.path) } else { copy.persist_noclobber(&self.path) }?;
         File::open(directory)?.sync_all()
     }
-}
-
-/// Downloads the whole database, rewinds the file, and returns its size.
-pub(super) fn download(global: &Global, workload: &str, key: &str, file: &mut File) -> anyhow::Result<u64> {
-    let request = OutgoingRequest::for_endpoint(&EXPORT, workload, &ObjectQuery { key: key.to_owned() });
-    let (client, spinner) = (global.client()?, progress::spinner("exporting the database"));
-    let result = client.stream(request, IDLE_TIMEOUT, file);
-    spinner.finish_and_clear();
-    let reason = match result {
-        Ok(()) => match complete_size(file)? {
-            Some(bytes) => return Ok(bytes),
-            None => "the response is not a complete SQLite file".to_owned(),
-        },
-        Err(ClientError::Lost { reason, .. }) => reason,
-        Err(error) => return Err(super::explain(error, "").into()),
-    };
-    bail!("the export was interrupted, and nothing was written ({reason}); run the command again")
-}
-
-/// Returns the size of a file that has all the pages that its header counts, and rewinds it. A proxy may drop
-/// the `content-length` that would reveal a truncated response.
-fn complete_size(file: &mut File) -> io::Result<Option<u64>> {
-    let (size, mut first_page) = (file.metadata()?.len(), [0; PAGE_BYTES]);
-    if size < PAGE_BYTES as u64 {
-        return Ok(None);
-    }
-    file.rewind()?;
-    file.read_exact(&mut first_page)?;
-    file.rewind()?;
-    Ok(file_header::check(&first_page, size).ok().map(|_| size))
 }

@@ -19,7 +19,7 @@ use super::local_copy::{LocalCopy, read_stamp};
 use super::migrate::deployed_migrations;
 use super::{csv_import, file_header, paste_hint};
 use crate::client::{Client, LONG_TIMEOUT};
-use crate::commands::objects::past::undo_hint;
+use crate::commands::data::restore::past::undo_hint;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::staged_object::is_rejection;

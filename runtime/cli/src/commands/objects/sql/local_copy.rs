@@ -15,18 +15,19 @@ use shardloom_host::{Clock, Limits};
 use shardloom_objects::StateView;
 use shardloom_objects::memory::MemoryState;
 use shardloom_objects::object::{self, ObjectState};
-use shardloom_objects::sql_pages::{PAGE_BYTES, Page, PageFile};
+use shardloom_objects::page_file::PageFile;
+use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
 use shardloom_objects::transaction::Transaction;
 use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::objects::CommitMode;
 use tokio::runtime::Runtime;
 
-use super::export;
+use super::download::download;
 use super::page_rows;
 use crate::client::{Client, LONG_TIMEOUT};
-use crate::commands::objects::row_file::RowFile;
 use crate::global::Global;
 use crate::local_sql::load_engine;
+use crate::row_file::RowFile;
 use crate::staged_object::{ObjectContents, StagedRestore};
 
 /// The run time limit. It only stops a script that never ends.
@@ -65,7 +66,7 @@ impl<'a> LocalCopy<'a> {
         let mut file = tempfile::tempfile().with_context(|| {
             format!("cannot create a temporary file in {} (TMPDIR)", env::temp_dir().display())
         })?;
-        let bytes = export::download(global, workload, key, &mut file)?;
+        let bytes = download(global, workload, key, &mut file)?;
         let mut reader = BufReader::new(file);
         LocalCopy::load(
             key,

@@ -17,7 +17,7 @@ use shardloom_protocol::objects::CommitMode;
 
 use super::local_copy::{LocalCopy, read_stamp};
 use crate::client::Client;
-use crate::commands::objects::past::undo_hint;
+use crate::commands::data::restore::past::undo_hint;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::shard_work::with_retry_if;

@@ -3,6 +3,7 @@
 mod all;
 mod csv_file;
 mod csv_import;
+mod download;
 mod export;
 mod file_header;
 mod history;
@@ -29,9 +30,9 @@ use shardloom_api::text::{confusable_hint, decode, escape_json, escape_multiline
 use self::import::Replacement;
 use self::parameters::Parameter;
 use super::all_objects;
-use super::past::{PastFlags, undo_hint};
 use crate::client::{ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::client_error::parse;
+use crate::commands::data::restore::past::{PastFlags, undo_hint};
 use crate::duration::Timeout;
 use crate::global::Global;
 use crate::terminal;

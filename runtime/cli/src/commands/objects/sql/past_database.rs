@@ -9,11 +9,12 @@ use anyhow::{anyhow, ensure};
 use shardloom_api::sql::{JsonSqlValue, LIST_TABLES, SqlRequest, SqlResult};
 use shardloom_host::sql::{SqlCall, SqlValue, Statement, with_line_feeds};
 use shardloom_objects::object::ObjectState;
-use shardloom_objects::sql_pages::{PAGE_BYTES, PageFile};
+use shardloom_objects::page_file::PageFile;
+use shardloom_objects::sql_pages::PAGE_BYTES;
 use shardloom_objects::transaction::Transaction;
 
 use super::local_copy::LocalCopy;
-use crate::commands::objects::past::PastObject;
+use crate::commands::data::restore::past::PastObject;
 
 pub(super) fn query(past: &PastObject<'_>, request: &SqlRequest) -> anyhow::Result<SqlResult> {
     open(past)?;

@@ -26,6 +26,7 @@ use shardloom_sharding::canary;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::map::ShardMap;
 
+use super::selector::function_of;
 use super::steps::VerifiedBackup;
 use crate::client::Client;
 use crate::commands::data::backup::contents::ShardSummary;
@@ -269,16 +270,6 @@ fn check_sizes(
 fn origin(backup: Digest, shard_count: u32) -> u64 {
     let hash = Sha256::new().chain_update(backup.0).chain_update(shard_count.to_be_bytes()).finalize();
     (hash.first_chunk().copied().map_or(0, u64::from_be_bytes) >> (u64::BITS - ORIGIN_BITS)).max(1)
-}
-
-pub(super) fn function_of(saved: &SavedWorkloadState) -> Option<Digest> {
-    match saved {
-        SavedWorkloadState::Deployed(workload) => function_of(&workload.undeployed()),
-        SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
-            remains.shard_function
-        }
-        SavedWorkloadState::Rows => None,
-    }
 }
 
 pub(super) fn scope_of(saved: &SavedWorkloadState) -> StateScope {

@@ -15,10 +15,11 @@ use shardloom_objects::{StateView, object};
 use shardloom_protocol::history::{Moment, PastPage, PastRequest};
 use shardloom_protocol::shard_file::StateRow;
 
-use super::row_file::RowFile;
+use super::saved_object;
+use super::selector::ObjectSelector;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
-use crate::commands::data::restore::selector::ObjectSelector;
 use crate::global::Global;
+use crate::row_file::RowFile;
 use crate::shard_work::with_retry_if;
 use crate::shell::quote;
 use crate::staged_object::may_succeed_later;
@@ -36,7 +37,7 @@ pub(crate) struct PastFlags {
     at: Option<Moment>,
     /// Use the object's state just before this version of the workload first wrote to it.
     #[arg(long, value_name = "NUMBER", conflicts_with_all = ["point", "backup"])]
-    before_version: Option<u64>,
+    pub(crate) before_version: Option<u64>,
     /// Use this restore point of the object. See `shardloom history`.
     #[arg(long, value_name = "NUMBER", conflicts_with = "backup")]
     point: Option<u64>,
@@ -53,7 +54,7 @@ pub(crate) struct PastObject<'a> {
     /// The ID of the object's history, unless the state is from a backup.
     pub(crate) history: Option<u64>,
     /// The rows of the extract, under the object's prefix.
-    pub(super) file: Arc<RowFile>,
+    pub(crate) file: Arc<RowFile>,
 }
 
 fn parse_moment(text: &str) -> Result<Moment, String> {
@@ -73,7 +74,7 @@ impl PastFlags {
         self.at.or(self.before_version.map(Moment::BeforeVersion)).or(self.point.map(Moment::Point))
     }
 
-    pub(super) fn is_set(&self) -> bool {
+    pub(crate) fn is_set(&self) -> bool {
         self.moment().is_some() || self.backup.is_some()
     }
 
@@ -103,11 +104,8 @@ impl PastFlags {
                 .and_then(|client| client.read(&STATUS))
                 .ok()
                 .map(|status| status.value.cluster_id);
-            let backup = ObjectSelector { workload, key, unix_ms: self.unix_ms() }.read(
-                location,
-                cluster.as_deref(),
-                &mut store,
-            )?;
+            let object = ObjectSelector { workload, key, unix_ms: self.unix_ms() };
+            let backup = saved_object::read_state(object, location, cluster.as_deref(), &mut store)?;
             let origin = if cluster.is_some_and(|cluster| cluster != backup.manifest.cluster) {
                 " of another cluster"
             } else {
@@ -125,7 +123,8 @@ impl PastFlags {
             spinner.finish_and_clear();
             let (unix_ms, history) = result?;
             let note = if self.at.is_some() {
-                ". It lacks any writes between that time and the requested one"
+                ". It lacks any writes between that time and the requested one. `shardloom history` may \
+                 list a nearer --point"
             } else {
                 ""
             };

@@ -13,14 +13,14 @@ use shardloom_objects::state::{StateError, StateView};
 type Rows = Result<Vec<(Bytes, Bytes)>, StateError>;
 
 /// Rows whose values are in a temporary file.
-pub(super) struct RowFile {
+pub(crate) struct RowFile {
     file: File,
     locations: BTreeMap<Bytes, Range<u64>>,
     bytes: u64,
 }
 
 impl RowFile {
-    pub(super) fn create() -> anyhow::Result<RowFile> {
+    pub(crate) fn create() -> anyhow::Result<RowFile> {
         Ok(RowFile {
             file: tempfile::tempfile().with_context(scratch::write_error)?,
             locations: BTreeMap::new(),
@@ -28,7 +28,7 @@ impl RowFile {
         })
     }
 
-    pub(super) fn insert(&mut self, key: Bytes, value: &[u8]) -> anyhow::Result<()> {
+    pub(crate) fn insert(&mut self, key: Bytes, value: &[u8]) -> anyhow::Result<()> {
         self.file.write_all_at(value, self.bytes).with_context(scratch::write_error)?;
         let location = self.bytes..self.bytes + value.len() as u64;
         self.bytes = location.end + key.len() as u64;
@@ -36,7 +36,7 @@ impl RowFile {
         Ok(())
     }
 
-    pub(super) fn keys(&self, start: &[u8], end: Option<&[u8]>) -> impl DoubleEndedIterator<Item = &Bytes> {
+    pub(crate) fn keys(&self, start: &[u8], end: Option<&[u8]>) -> impl DoubleEndedIterator<Item = &Bytes> {
         let keys = self.locations.range(Bytes::copy_from_slice(start)..).map(|(key, _)| key);
         keys.filter(move |key| end.is_none_or(|end| key[..] < *end))
     }
