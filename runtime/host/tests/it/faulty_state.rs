@@ -59,7 +59,12 @@ async fn write_errors_name_the_limit() {
     for (method, body, message) in [
         ("big-key", "1025", "the key has 1025 bytes; key_bytes allows 1024"),
         ("big-value", "8388609", "the value has 8388609 bytes; value_bytes allows 8388608"),
-        ("big-batch", "", "this call's changes total 16802100 bytes; batch_bytes allows 16777216"),
+        (
+            "big-batch",
+            "",
+            "this call's changes total 16802100 bytes; batch_bytes allows 16777216: \
+             split the work into several calls",
+        ),
         ("many-changes", "", "this call changes too many rows; the `changes` limit is 1000"),
     ] {
         assert_eq!(state.call_err(&mut instance, "k", method, body).await, failed(message), "{method}");

@@ -139,7 +139,8 @@ async fn overwritten_bytes_count_once() {
     let (fixture, state) = (Fixture::new(), TestState::default());
     let limits = Limits { batch_bytes: 100, ..relaxed_limits() };
     let mut instance = fixture.instance_with_limits("scripted", limits).await;
-    let expected_error = "too-large: this call's changes total 102 bytes; batch_bytes allows 100";
+    let expected_error = "too-large: this call's changes total 102 bytes; batch_bytes allows 100: \
+        split the work into several calls";
     let script = [
         ("set-bytes a 80", "ok"),
         ("set-bytes a 90", "ok"),

@@ -176,7 +176,10 @@ async fn row_edits_are_serialized_with_calls() {
             { "key": "raw", "value": "\\x00\\xff" },
             { "key": "gone" },
         ]);
-        assert_eq!(edit_rows(&client, &key, changes).await.json(), json!({ "changes": 3 }));
+        assert_eq!(
+            edit_rows(&client, &key, changes).await.json(),
+            json!({ "changes": 3, "restore_point": null })
+        );
         assert_eq!(run_script(&client, &key, "add sum 2\nget gone").await, "42\nnone");
         let rows = get_listing(&client, &format!("rows?key={key}")).await;
         assert_eq!(rows["rows"][0], json!({ "bucket": null, "key": "raw", "value": "\\x00\\xff" }));
