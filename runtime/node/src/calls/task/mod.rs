@@ -7,11 +7,13 @@
 //! | topic | modules |
 //! |---|---|
 //! | other kinds of calls with a guest | `streamed`, `query`, `timer`, `messages` |
-//! | calls without a guest | `row_edits`, `sql`, `migrate`, `staged_restore`, `erasure`, `expiry`,
-//! `closed_sockets` | | waiting calls | [`abort`] for interrupts and lost epochs, `parking` | | deduplication
-//! | [`earlier_attempts`] | | instances | the pool of [`instances`], `residents`; `request_gate` holds back
-//! outgoing requests | | writes | `history`, `large_values`, `page_patch`, `placement_guard`, and the
-//! [`query_lock`] | | statistics | `failure_report`, [`commit_latency`] |
+//! | operators' calls without a guest | `row_edits`, `sql`, `migrate`, `staged_restore`, `erasure` |
+//! | internal calls without a guest | `expiry`, `closed_sockets` |
+//! | waiting calls | [`abort`] for interrupts and lost epochs, `parking` |
+//! | deduplication | [`earlier_attempts`] |
+//! | instances | the pool of [`instances`], `residents`; `request_gate` holds back outgoing requests |
+//! | writes | `history`, `large_values`, `page_patch`, `placement_guard`, and the [`query_lock`] |
+//! | statistics | `failure_report`, [`commit_latency`] |
 
 pub mod abort;
 mod call;
