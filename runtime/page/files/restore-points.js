@@ -15,7 +15,7 @@ import { count, moment, segment, span } from "./words.js";
 const PAGE_POINTS = 10;
 const ENABLE_HINT = "To record restore points, deploy the workload with `shardloom deploy --history 24h`.";
 /** @type {Record<string, string>} */
-const CAUSES = { handler: "Handler write", operator: "Operator edit", restore: "Restore" };
+const CAUSES = { handler: "Handler write", migration: "Migration", operator: "Operator edit", restore: "Restore" };
 
 /**
  * Returns a card that loads the points on request, because reads are audited.
