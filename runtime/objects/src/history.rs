@@ -5,8 +5,8 @@
 //! 0x0f, 0x0b                                          the shard's `Coverage`
 //! 0x0f, 0x0b, object key, 0x00                        the object's `Head`
 //! 0x0f, 0x0c, object key, 0x00, number (8 bytes)      a `Point`
-//! the same, then as in a staging area                 the `Image` of a row before the point's first write to
-//! it ```
+//! the same, then as in a staging area                 the `Image` of a row before its first write in the point
+//! ```
 //!
 //! The invariant: every change to a value, page or guest timer is logged with or after the row's image under
 //! the newest point, or in a batch that drops all points. The state at a point is therefore each row's oldest

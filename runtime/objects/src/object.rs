@@ -1,8 +1,8 @@
 //! Per-key state, for workloads in object scope.
 //!
 //! ```text
-//! rows of a workload on a shard:   0x10 | the object's key | 0x00 | the key as the guest's interface lays it
-//! out ```
+//! rows of a workload on a shard:   0x10 | the object's key | 0x00 | the key as the guest's interface lays it out
+//! ```
 //!
 //! An object's key contains no zero byte, so its rows are contiguous, and the next object's rows start at
 //! `0x10 | key | 0x01`.

@@ -5,8 +5,8 @@
 //! |---|---|
 //! | `console` | run; must print the output below them, where `...` matches any text |
 //! | `sh` | run; must succeed. `cargo` is skipped because it takes minutes |
-//! | `sh elsewhere` | not run (they need another machine, a compiler or a service manager); `shardloom` must
-//! accept their flags | | `ini` | the same, for `ExecStart=` |
+//! | `sh elsewhere` | not run (they need another machine, a compiler or a service manager); `shardloom` must accept their flags |
+//! | `ini` | the same, for `ExecStart=` |
 //!
 //! If a page's first command does not start a node, the test starts `shardloom dev`. Servers and `--follow`
 //! commands run until the end of the page. All ports of a page are shifted by one offset, so that pages can
