@@ -20,8 +20,10 @@ const EXTRA_TESTS: usize = 2;
 /// The `threads-required` of an ordinary test in `.config/nextest.toml`.
 const SLOTS_PER_TEST: usize = 2;
 
-/// The tests that CI adds to the default profile, besides those of [`guarantees`].
-const CI_FILTER: &str = "package(xtask) | package(shardloom-compatibility) - test(/^migration::survives_/)";
+/// The tests that CI adds to the default profile, besides those of [`guarantees`]. The excluded tests
+/// take minutes, and only `--all` installs the Python compiler before the Rust tests.
+const CI_FILTER: &str = "package(xtask) | package(shardloom-compatibility) \
+    - test(/^migration::survives_/) - test(=rebuilt_workflows::python)";
 
 /// The text before each test's name in the JUnit report.
 const TEST_CASE: &str = "<testcase name=\"";
