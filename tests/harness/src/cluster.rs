@@ -356,6 +356,17 @@ impl Cluster {
         })
     }
 
+    /// Waits until every running node uses the newest format level that it reads.
+    pub fn wait_for_format_level(&self) -> Result<()> {
+        until("the newest format level", READY_TIMEOUT, || {
+            self.running().try_for_each(|node| {
+                let formats = self.status(node.index)?.formats.context("no format level is reported")?;
+                ensure!(formats.level == formats.readable, "{formats:?}");
+                Ok(())
+            })
+        })
+    }
+
     /// Polls `condition` until it succeeds or the timeout expires.
     pub fn wait<T>(
         &self,

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 use crate::cluster::{Cluster, ClusterOptions};
 use crate::command_line::CommandLine;
 use crate::process::NodeProcess;
+use crate::simulation::Simulation;
 use crate::{artefacts, compile_cache};
 
 impl Cluster {
@@ -42,6 +43,14 @@ impl Cluster {
 
     /// Builds a CLI command for the cluster, for callers that manage the process themselves.
     pub fn cli_command(&self, args: &[&str]) -> Result<Command> {
+        if Simulation::current().is_none() {
+            self.supply_compiled_code(args);
+        }
+        let servers = self.running().map(|node| self.url(node.index, "")).collect();
+        CommandLine { servers, ..self.command_line() }.command(args)
+    }
+
+    fn supply_compiled_code(&self, args: &[&str]) {
         let nodes: Vec<PathBuf> = self.running().map(NodeProcess::data_directory).collect();
         if let ["sql", ..] = args {
             compile_cache::link_sqlite(&nodes);
@@ -60,8 +69,6 @@ impl Cluster {
                 drop(single_node.and_then(Cluster::start_with).map(|single_node| single_node.cli(args)));
             });
         }
-        let servers = self.running().map(|node| self.url(node.index, "")).collect();
-        CommandLine { servers, ..self.command_line() }.command(args)
     }
 
     /// Returns a CLI that is configured with all nodes, including stopped ones.

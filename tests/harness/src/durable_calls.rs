@@ -16,7 +16,7 @@ use crate::http::{HttpClient, Reply};
 use crate::payments::{ACCOUNTS, BalanceRanges};
 use crate::random::Random;
 use crate::shared::attempt::{Attempt, AttemptOutcome};
-use crate::until;
+use crate::{simulation, until};
 
 /// The guest that sends messages, and the guest that sets timers. Each is deployed under its own name.
 const POSTED: &str = "posted";
@@ -153,6 +153,7 @@ impl<'a> DurableCallClient<'a> {
             (0, BalanceRanges::default(), Random::new(0, self.number as u64));
         self.start_chain(0, PAUSE_MS, RUNS)?;
         while !stop.load(Ordering::Relaxed) {
+            simulation::think();
             sent_count += 1;
             let (from, to) = (random.below(ACCOUNTS), random.below(ACCOUNTS));
             ranges.record(from, to, &self.pay(from, to));

@@ -3,6 +3,9 @@
 //! The harness uses only the CLI, the HTTP API and signals. It must not depend on a node's internals.
 //!
 //! - [`cluster`]: starts and kills nodes, and sends requests to them.
+//! - [`machines`]: nodes that bootstrap a cluster by discovery.
+//! - [`procedures`]: the manual's procedures, with each step interrupted and repeated.
+//! - [`simulation`]: adapts the harness to the simulator.
 //! - [`options`]: cluster configuration.
 //! - [`process`]: one node's process and log.
 //! - [`compile_cache`]: compiled code that all tests share.
@@ -69,6 +72,7 @@ pub mod history;
 pub mod http;
 pub mod live;
 pub mod load;
+pub mod machines;
 mod metrics;
 pub mod mount;
 pub mod name_server;
@@ -78,6 +82,7 @@ pub mod options;
 mod orphans;
 mod payments;
 pub mod power;
+pub mod procedures;
 pub mod process;
 pub mod proxy;
 pub mod random;
@@ -85,6 +90,7 @@ pub mod raw;
 pub mod relay;
 pub mod s3;
 pub mod shared;
+pub mod simulation;
 pub mod sites;
 pub mod small_disk;
 pub mod sql;

@@ -9,6 +9,7 @@ use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::network::Addresses;
+use crate::simulation::Simulation;
 use crate::wait::{FatalError, until};
 use crate::{artefacts, compile_cache};
 
@@ -144,7 +145,11 @@ impl NodeProcess {
     fn signal(&self, signal: Signal) -> Result<()> {
         let child = self.child.as_ref().context("the node is not running")?;
         let pid = i32::try_from(child.id()).ok().and_then(Pid::from_raw).context("invalid process ID")?;
-        Ok(kill_process(pid, signal)?)
+        match Simulation::current() {
+            Some(simulation) => (simulation.send_signal)(pid.as_raw_pid(), signal.as_raw()),
+            None => kill_process(pid, signal)?,
+        }
+        Ok(())
     }
 }
 
@@ -155,7 +160,9 @@ impl Drop for NodeProcess {
             let _ = child.kill();
             let _ = child.wait();
         }
-        compile_cache::store(&self.data_directory());
+        if Simulation::current().is_none() {
+            compile_cache::store(&self.data_directory());
+        }
     }
 }
 

@@ -21,6 +21,7 @@ use crate::history::{AppendList, Counter, History, Operation, Register};
 use crate::history::{append_list, counter, register};
 use crate::http::{HttpClient, Reply};
 use crate::random::Random;
+use crate::simulation;
 
 /// The maximum number of clients. Each adds pending operations, which make the linearizability search more
 /// expensive.
@@ -77,6 +78,7 @@ impl SharedLoad {
             let mut client = SharedClient::new(&state, number);
             while !stop.load(Ordering::Relaxed) {
                 client.step();
+                simulation::think();
             }
             Ok(client.record)
         };

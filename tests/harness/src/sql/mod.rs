@@ -19,6 +19,7 @@ use crate::cluster::Cluster;
 use crate::http::HttpClient;
 use crate::random::Random;
 use crate::shared::attempt::{Attempt, AttemptOutcome};
+use crate::simulation;
 use model::{Ending, ModelCall, ObjectModel, SCHEMA};
 
 /// The guest that runs the statements in its request.
@@ -150,6 +151,7 @@ impl<'a> SqlClient<'a> {
             let tag = format!("{}#{}", self.key(object), self.sequence);
             let call = self.objects[object].random_call(&tag, &mut self.random);
             self.run(object, call)?;
+            simulation::think();
         }
         Ok(())
     }

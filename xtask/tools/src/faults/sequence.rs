@@ -1,10 +1,12 @@
 //! Injects a long sequence of random faults while an operator drains nodes.
 
+use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, anyhow, ensure};
+use shardloom_api::shards::ShardState;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::random::Random;
 use shardloom_harness::until;
@@ -66,9 +68,7 @@ impl FaultSequence<'_> {
                 victims[0]
             );
             kind.signal(cluster, &victims).with_context(|| format!("fault {fault}, {kind:?}"))?;
-            cluster
-                .wait_until_served(SERVED_TIMEOUT)
-                .with_context(|| format!("after fault {fault}, {kind:?}"))?;
+            wait_until_each_served(cluster).with_context(|| format!("after fault {fault}, {kind:?}"))?;
             until("calls to be answered", SERVED_TIMEOUT, || {
                 ensure!(self.completed.load(Ordering::Relaxed) > calls_before, "no call has completed");
                 Ok(())
@@ -77,4 +77,20 @@ impl FaultSequence<'_> {
         }
         Ok(())
     }
+}
+
+/// Waits until every node has reported each shard as served. The drains never pause, so on a slow machine
+/// there is no moment at which none of the shards is moving.
+fn wait_until_each_served(cluster: &mut Cluster) -> Result<()> {
+    for node in 0..cluster.size() {
+        let mut served = BTreeSet::new();
+        until("each shard to be served", SERVED_TIMEOUT, || {
+            cluster.node_mut(node).check_alive()?;
+            let shards = cluster.shards(node)?;
+            served.extend((0..shards.len()).filter(|index| shards[*index].state == ShardState::Served));
+            ensure!(served.len() == shards.len(), "node {node} has reported {} shards", served.len());
+            Ok(())
+        })?;
+    }
+    Ok(())
 }

@@ -1,10 +1,5 @@
-//! The manual's procedures, which `docs/design/operations.md` lists. A client writes throughout, and each
-//! step is interrupted and repeated. Afterwards there is one cluster, and it has every acknowledged write.
+//! An operator who interrupts and repeats each step, and the client that writes meanwhile.
 
-mod data;
-mod nodes;
-
-use std::collections::BTreeSet;
 use std::process::{Output, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
@@ -12,27 +7,26 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use parking_lot::Mutex;
-use shardloom_harness::ClusterOptions;
-use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
-use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
-use shardloom_harness::http::{HttpClient, call_path};
-use shardloom_harness::random::Random;
 
-use crate::upgrades::wait_for_latest_format_level;
+use crate::ClusterOptions;
+use crate::clients::wait_for_more_calls;
+use crate::cluster::{Cluster, READY_TIMEOUT};
+use crate::http::{HttpClient, call_path};
+use crate::random::Random;
 
 /// The longest time for which a step runs before it is killed.
 const INTERRUPT_MS_MAX: usize = 200;
 
 /// Writes each key once, so that a write with an unknown outcome cannot hide a lost one.
 #[derive(Default)]
-struct Writer {
-    urls: Mutex<Vec<String>>,
-    calls: AtomicU64,
-    acknowledged: Mutex<Vec<String>>,
+pub(super) struct Writer {
+    pub(super) urls: Mutex<Vec<String>>,
+    pub(super) calls: AtomicU64,
+    pub(super) acknowledged: Mutex<Vec<String>>,
 }
 
 impl Writer {
-    fn run(&self, stop: &AtomicBool) -> Result<()> {
+    pub(super) fn run(&self, stop: &AtomicBool) -> Result<()> {
         let http = HttpClient::new();
         for number in (0..).take_while(|_| !stop.load(Ordering::Relaxed)) {
             let urls = self.urls.lock().clone();
@@ -49,51 +43,23 @@ impl Writer {
     }
 }
 
-struct Operator<'a> {
-    cluster: &'a mut Cluster,
-    writer: &'a Writer,
-    random: Random,
+pub(super) struct Operator<'a> {
+    pub(super) cluster: &'a mut Cluster,
+    pub(super) writer: &'a Writer,
+    pub(super) random: Random,
 }
 
-fn options(nodes: usize) -> Result<ClusterOptions> {
+pub(super) fn options(nodes: usize) -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 4, ..ClusterOptions::new(nodes)? })
 }
 
-/// Runs a procedure on a cluster whose workload `w` has this state scope.
-fn check_procedure(nodes: usize, scope: &str, procedure: impl FnOnce(&mut Operator) -> Result<()>) {
-    with_cluster(options(nodes), |cluster| {
-        wait_for_latest_format_level(cluster)?;
-        cluster.deploy("counter", "w", &["--state-scope", scope])?;
-        let writer = Writer { urls: Mutex::new(cluster.urls()), ..Writer::default() };
-        let mut operator = Operator { cluster, writer: &writer, random: Random::new(1, 0) };
-        run_clients_during(
-            [()],
-            |(), stop| writer.run(stop),
-            || {
-                operator.wait_for_writes()?;
-                procedure(&mut operator)?;
-                operator.wait_for_writes()
-            },
-        )?;
-
-        cluster.wait_until_served(READY_TIMEOUT)?;
-        let ids = cluster.running().map(|node| Ok(cluster.status(node.index)?.cluster_id));
-        ensure!(ids.collect::<Result<BTreeSet<_>>>()?.len() == 1, "there are several clusters");
-        for key in writer.acknowledged.into_inner() {
-            let total = cluster.call(cluster.first_running()?, "w", &key, "get", b"")?.text();
-            ensure!(total == "1", "the acknowledged write to {key} reads {total}");
-        }
-        Ok(())
-    });
-}
-
 impl Operator<'_> {
-    fn path(&self, name: &str) -> String {
+    pub(super) fn path(&self, name: &str) -> String {
         self.cluster.directory().join(name).display().to_string()
     }
 
     /// Points the client at the cluster's current addresses, and waits until it has written there.
-    fn wait_for_writes(&self) -> Result<()> {
+    pub(super) fn wait_for_writes(&self) -> Result<()> {
         *self.writer.urls.lock() = self.cluster.urls();
         let count = || self.writer.acknowledged.lock().len();
         let target = count() + 10;
@@ -103,15 +69,15 @@ impl Operator<'_> {
         })
     }
 
-    fn wait_for_calls(&self) -> Result<()> {
+    pub(super) fn wait_for_calls(&self) -> Result<()> {
         wait_for_more_calls(&self.writer.calls, self.cluster.size() as u64 + 1, READY_TIMEOUT)
     }
 
-    fn wait_a_random_time(&mut self) {
+    pub(super) fn wait_a_random_time(&mut self) {
         thread::sleep(Duration::from_millis(self.random.below(INTERRUPT_MS_MAX) as u64));
     }
 
-    fn interrupt(&mut self, command: &[&str]) -> Result<()> {
+    pub(super) fn interrupt(&mut self, command: &[&str]) -> Result<()> {
         let mut child = self.cluster.cli_command(command)?.stdout(Stdio::null()).spawn()?;
         self.wait_a_random_time();
         child.kill()?;
@@ -120,7 +86,7 @@ impl Operator<'_> {
     }
 
     /// Runs a command three times: killed at a random moment, to its end, and again.
-    fn repeat(&mut self, command: &[&str]) -> Result<Output> {
+    pub(super) fn repeat(&mut self, command: &[&str]) -> Result<Output> {
         self.interrupt(command)?;
         // This run may lose a race against the last request of the killed one.
         self.cluster.cli_output(command)?;
@@ -131,7 +97,7 @@ impl Operator<'_> {
     }
 
     /// Repeats a command that is idempotent, and returns its warnings.
-    fn step(&mut self, command: &[&str]) -> Result<String> {
+    pub(super) fn step(&mut self, command: &[&str]) -> Result<String> {
         let output = self.repeat(command)?;
         let warnings = String::from_utf8(output.stderr)?;
         ensure!(output.status.success(), "{command:?}: {warnings}");
@@ -139,14 +105,14 @@ impl Operator<'_> {
     }
 
     /// Repeats a command that fails with `reason` once it has had its effect.
-    fn step_once(&mut self, command: &[&str], reason: &str) -> Result<()> {
+    pub(super) fn step_once(&mut self, command: &[&str], reason: &str) -> Result<()> {
         let error = String::from_utf8(self.repeat(command)?.stderr)?;
         ensure!(error.contains(reason), "{command:?}: {error}");
         Ok(())
     }
 
     /// Repeats a command whose last argument is a new directory, and returns that of the last run.
-    fn step_into_directory(&mut self, command: &[&str]) -> Result<String> {
+    pub(super) fn step_into_directory(&mut self, command: &[&str]) -> Result<String> {
         let directory = self.path(command[0]);
         self.repeat(&[command, &[&format!("{directory}-earlier")]].concat())?;
         self.cluster.cli(&[command, &[&directory]].concat())?;
@@ -155,7 +121,7 @@ impl Operator<'_> {
     }
 
     /// Starts a node, kills it during its startup, and starts it again.
-    fn start(&mut self, node: usize, flags: &[String]) -> Result<()> {
+    pub(super) fn start(&mut self, node: usize, flags: &[String]) -> Result<()> {
         if node == self.cluster.size() {
             self.cluster.add(flags)?;
         } else {

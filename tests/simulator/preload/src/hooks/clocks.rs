@@ -1,0 +1,101 @@
+//! Clocks and sleeps.
+
+use libc::{c_int, clockid_t, timespec};
+
+use super::machine::LocalMachine;
+use crate::scheduler::Turn;
+use crate::world::{Effect, Event, SECOND, world};
+
+/// The wall clock at the start of a run, 2026-01-01. The kernel's file times are always later.
+const START_TIME: u64 = 1_767_225_600 * SECOND;
+/// The monotonic clock of machine 0 after its boot. Other machines have multiples of it.
+const INITIAL_UPTIME: u64 = 100 * SECOND;
+/// The time that a clock read takes, so that no two reads are equal.
+const READ_TIME: u64 = 200;
+
+hooks! {
+    fn clock_gettime(turn, clock: clockid_t, time: *mut timespec) -> c_int {
+        time.write(read(&turn, clock));
+        Ok(0)
+    }
+
+    fn clock_nanosleep(turn, _clock: clockid_t, flags: c_int, time: &timespec, _left: usize) -> c_int {
+        turn.wait(Event::None, deadline(time, flags & libc::TIMER_ABSTIME != 0));
+        Ok(0)
+    }
+
+    fn nanosleep(turn, time: &timespec, _left: usize) -> c_int {
+        turn.wait(Event::None, deadline(time, false));
+        Ok(0)
+    }
+}
+
+fn read(turn: &Turn, clock: clockid_t) -> timespec {
+    let now = world().advance(READ_TIME);
+    turn.thread().cpu_time.update(|time| time + READ_TIME);
+    let time = match clock {
+        libc::CLOCK_THREAD_CPUTIME_ID => turn.thread().cpu_time.get(),
+        libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE => {
+            let offset = LocalMachine::get().map_or(0, |machine| machine.state().wall_clock_offset.get());
+            if offset != 0 {
+                world().count(Effect::WrongTimeRead);
+            }
+            (START_TIME + now).saturating_add_signed(offset)
+        }
+        _ => monotonic(),
+    };
+    timespec { tv_sec: (time / SECOND) as _, tv_nsec: (time % SECOND) as _ }
+}
+
+fn monotonic() -> u64 {
+    let (index, booted_at) =
+        LocalMachine::get().map_or((0, 0), |machine| (machine.index, machine.state().booted_at.get()));
+    INITIAL_UPTIME * (index as u64 + 1) + world().now.get() - booted_at
+}
+
+/// Converts a duration, or a time on this machine's monotonic clock, to a time of the run.
+pub(super) fn deadline(time: &timespec, is_absolute: bool) -> u64 {
+    let time = (time.tv_sec as u64).saturating_mul(SECOND).saturating_add(time.tv_nsec as u64);
+    world().now.get().saturating_add(if is_absolute { time.saturating_sub(monotonic()) } else { time })
+}
+
+/// Makes this process's copy of the kernel's `clock_gettime` return simulated time, if the kernel allows it.
+/// Builds before format level 11 read some clocks there, without the C library.
+pub(crate) fn redirect_vdso() {
+    const JUMP_RELATIVE: u8 = 0xE9;
+    const MOVE_TO_RAX: [u8; 2] = [0x48, 0xB8];
+    const JUMP_TO_RAX: [u8; 2] = [0xFF, 0xE0];
+    const VDSO_BYTES: usize = 8192;
+
+    unsafe extern "C" fn replacement(clock: clockid_t, time: *mut timespec) -> c_int {
+        // SAFETY: the caller provides the memory for the result.
+        unsafe {
+            let Some(turn) = Turn::enter() else {
+                return libc::syscall(libc::SYS_clock_gettime, clock, time) as c_int;
+            };
+            time.write(read(&turn, clock));
+        }
+        0
+    }
+
+    if !cfg!(target_arch = "x86_64") {
+        return;
+    }
+    // SAFETY: the process has one thread, and the function is longer than the code that overwrites it.
+    unsafe {
+        let vdso = libc::dlopen(c"linux-vdso.so.1".as_ptr(), libc::RTLD_NOW | libc::RTLD_NOLOAD);
+        let mut entry = libc::dlsym(vdso, c"__vdso_clock_gettime".as_ptr()).cast::<u8>();
+        let access = libc::PROT_READ | libc::PROT_WRITE | libc::PROT_EXEC;
+        if entry.is_null()
+            || libc::mprotect(libc::getauxval(libc::AT_SYSINFO_EHDR) as _, VDSO_BYTES, access) != 0
+        {
+            return;
+        }
+        if *entry == JUMP_RELATIVE {
+            entry = entry.offset(5 + entry.add(1).cast::<i32>().read_unaligned() as isize);
+        }
+        let code =
+            [&MOVE_TO_RAX[..], &(replacement as *const () as usize).to_le_bytes(), &JUMP_TO_RAX].concat();
+        entry.copy_from(code.as_ptr(), code.len());
+    }
+}

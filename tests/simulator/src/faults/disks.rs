@@ -1,0 +1,92 @@
+//! Power cuts and damaged sectors.
+
+use std::fs::{self, File};
+use std::os::unix::fs::{FileExt, MetadataExt};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use shardloom_harness::process::NodeProcess;
+use shardloom_harness::random::Random;
+use shardloom_harness::until;
+use shardloom_preload::journal::Journal;
+use shardloom_preload::random::Generator;
+use shardloom_preload::world::{Effect, SECTOR_BYTES, Sector};
+use shardloom_preload::{log, world};
+
+use crate::plan::FaultKind;
+
+/// The directories whose files are damaged. The state engine has the most kinds of file.
+const DIRECTORIES: [&str; 7] = ["state", "state", "state", "wal", "raft.db", "gossip.db", "components"];
+/// The part of a file in which a sector is damaged. The rest of a larger file is mostly unused.
+const DAMAGED_BYTES_MAX: usize = 1 << 20;
+/// A flush of the state engine has about this many syncs.
+const FLUSH_SYNCS: usize = 6;
+/// A node with writes flushes within this time.
+const FLUSH_INTERVAL: Duration = Duration::from_secs(11);
+
+/// Lets a node run until it is in the middle of a flush, a merge or a similar sequence of syncs.
+pub(crate) fn pause_between_syncs(node: usize, random: &mut Random) {
+    let countdown = &world().machines[node].syncs_until_pause;
+    countdown.set(1 + random.below(FLUSH_SYNCS) as u64);
+    // An idle or stopped node never gets there.
+    let _ = until("a sync", FLUSH_INTERVAL, || {
+        ensure!(countdown.get() == 0);
+        Ok(())
+    });
+    countdown.take();
+}
+
+/// Kills a node, discards a part of its unsynced changes, and restarts its monotonic clock.
+pub(crate) fn cut_power(node: &mut NodeProcess, random: &mut Random) -> Result<()> {
+    if node.is_started() {
+        node.kill()?;
+    }
+    world().machines[node.index].booted_at.set(world().now.get());
+    if !node.data_directory().exists() {
+        return Ok(());
+    }
+    for loss in Journal::open(&node.data_directory())?.cut_power(&Generator::new(random.next_u64()))? {
+        world().count(Effect::ChangeUndone);
+        log("disk", &format!("node-{} loses {loss}", node.index + 1));
+    }
+    Ok(())
+}
+
+/// Makes a sector that holds data unreadable, or flips one of its bits. Returns its location.
+pub(crate) fn damage(kind: FaultKind, node: &NodeProcess, random: &mut Random) -> Result<String> {
+    let directory = *random.pick(&DIRECTORIES);
+    let candidates = used_sectors(&node.data_directory().join(directory))?;
+    if candidates.is_empty() {
+        return Ok(format!("nothing in {directory}"));
+    }
+    let (path, sectors) = random.pick(&candidates);
+    let (file, index) = (File::options().read(true).write(true).open(path)?, *random.pick(sectors));
+    let (machine, metadata) = (&world().machines[node.index], file.metadata()?);
+    let (sector, mut offset) = (Sector { inode: metadata.ino(), index }, index * SECTOR_BYTES);
+    if kind == FaultKind::BadSector {
+        machine.unreadable_sector.set(sector);
+    } else {
+        offset += random.below(SECTOR_BYTES.min(metadata.len() - offset) as usize) as u64;
+        let mut byte = [0];
+        file.read_exact_at(&mut byte, offset)?;
+        file.write_all_at(&[byte[0] ^ (1 << random.below(8))], offset)?;
+        machine.corrupt_sector.set(sector);
+    }
+    Ok(format!("offset {offset} of {}", path.strip_prefix(node.data_directory())?.display()))
+}
+
+/// Lists the files that hold data, each with its sectors that are not all zeros.
+fn used_sectors(directory: &Path) -> Result<Vec<(PathBuf, Vec<u64>)>> {
+    let (mut files, mut buffer) = (Vec::new(), vec![0; DAMAGED_BYTES_MAX]);
+    let paths = fs::read_dir(directory).into_iter().flatten().flatten().map(|entry| entry.path());
+    for path in paths.filter(|path| path.is_file()) {
+        let length = File::open(&path)?.read_at(&mut buffer, 0)?;
+        let sectors = (0..).zip(buffer[..length].chunks(SECTOR_BYTES as usize));
+        let used = sectors.filter(|(_, bytes)| *bytes != [0; SECTOR_BYTES as usize]);
+        files.push((path, Vec::from_iter(used.map(|(index, _)| index))));
+    }
+    files.retain(|(_, sectors)| !sectors.is_empty());
+    files.sort();
+    Ok(files)
+}

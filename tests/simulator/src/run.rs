@@ -1,0 +1,58 @@
+//! The first process in a sandbox. It runs one scenario, and prints the report.
+
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use shardloom_harness::simulation::Simulation;
+use shardloom_preload::world::{Hashes, MILLISECOND, SECOND, SyncTarget, Timing};
+use shardloom_preload::{log, send_signal, world};
+
+use crate::nemesis::Nemesis;
+use crate::plan::{Plan, SkippedSync, Stream};
+use crate::report::Report;
+use crate::sandbox::Sandbox;
+use crate::scenarios;
+
+pub(crate) fn main() -> Result<()> {
+    let plan = Sandbox::enter()?;
+    shardloom_preload::start(plan.seed).context("cannot start the simulation")?;
+    configure(&plan);
+    let mut nemesis = Nemesis::new(&plan);
+    let result = scenarios::run(&plan, &mut nemesis);
+
+    let Hashes { schedule, packets, replies, logs } = &world().hashes;
+    let hashes = [("schedule", schedule), ("packets", packets), ("replies", replies), ("logs", logs)];
+    let report = Report {
+        violation: result.err().map(|error| format!("{error:#}")),
+        simulated_seconds: world().now.get() / SECOND,
+        switches: world().switches.get(),
+        hashes: hashes.map(|(name, hash)| (name.to_owned(), hash.get())).into(),
+        faults: nemesis.counts,
+        disturbed: world().disturbed.get(),
+    };
+    println!("{}", serde_json::to_string(&report)?);
+    Ok(())
+}
+
+/// Picks the speed of the hardware and of the clients.
+fn configure(plan: &Plan) {
+    let mut random = plan.random(Stream::Timing);
+    let timing = Timing {
+        packet_latency: *random.pick(&[0, MILLISECOND / 10, MILLISECOND, 5 * MILLISECOND]),
+        sync_latency: *random.pick(&[MILLISECOND / 10, 2 * MILLISECOND, 20 * MILLISECOND]),
+        stall_one_in: *random.pick(&[0, 50, 1_000]),
+        cold_read_one_in: *random.pick(&[0, 4]),
+        cpu_wait_percent: *random.pick(&[0, 0, 50]),
+    };
+    let think_time = Duration::from_millis(*random.pick(&[100, 200, 400]));
+    log("setup", &format!("{timing:?}, think time {think_time:?}"));
+    world().timing.set(timing);
+    world().ignored_syncs.set(match plan.options.skip_sync {
+        None => SyncTarget::Nothing,
+        Some(SkippedSync::Log) => SyncTarget::Log,
+        Some(SkippedSync::Table) => SyncTarget::Table,
+        Some(SkippedSync::Manifest) => SyncTarget::Manifest,
+        Some(SkippedSync::Directory) => SyncTarget::StateDirectory,
+    });
+    Simulation { send_signal, think_time }.enable();
+}
