@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 
-use crate::{check, conformance, demo, guests, simulate, sqlite, step, test};
+use crate::{check, conformance, demo, guests, simulate, sqlite, step, test, wasm_target};
 
 /// Development tasks for Shardloom.
 #[derive(Parser)]
@@ -25,6 +25,8 @@ enum XtaskCommand {
     Guests(guests::Guests),
     Conformance(conformance::Conformance),
     Simulate(simulate::Simulate),
+    /// Run real nodes and the CLI under seeded faults, on a virtual clock.
+    Simulator(ToolArguments),
     Sqlite(sqlite::Sqlite),
     #[command(flatten)]
     Tool(ToolCommand),
@@ -67,6 +69,7 @@ impl Xtask {
             XtaskCommand::Conformance(conformance) => conformance.run(),
             XtaskCommand::Simulate(simulate) => simulate.run(),
             XtaskCommand::Sqlite(sqlite) => sqlite.run(),
+            XtaskCommand::Simulator(tool) => exec_simulator(tool.arguments),
             XtaskCommand::Tool(_) => exec_tools(),
         }
     }
@@ -76,6 +79,21 @@ impl Xtask {
 fn exec_tools() -> Result<()> {
     let program = step::build_for_tests("xtask-tools")?;
     let error = Command::new(&program).args(std::env::args_os().skip(1)).exec();
+    Err(error).with_context(|| format!("cannot run {}", program.display()))
+}
+
+/// Builds the guests and the binary under test, and replaces this process with the simulator.
+fn exec_simulator(arguments: Vec<OsString>) -> Result<()> {
+    let has_option =
+        |name: &str| arguments.iter().any(|argument| argument.to_string_lossy().starts_with(name));
+    if !has_option("--help") && !has_option("-h") {
+        guests::build_rust(&wasm_target::ensure()?)?;
+        if !has_option("--binary") {
+            step::build_for_tests("shardloom")?;
+        }
+    }
+    let program = step::build_for_tests("simulator")?;
+    let error = Command::new(&program).args(arguments).exec();
     Err(error).with_context(|| format!("cannot run {}", program.display()))
 }
 

@@ -28,6 +28,7 @@ pub mod gossip;
 pub mod handle;
 pub mod leadership;
 pub mod membership;
+pub mod mutation;
 pub mod nodes;
 pub mod raft;
 pub mod salvage;

@@ -43,6 +43,7 @@ use crate::leadership::status::StatusCell;
 use crate::membership::addresses::AddressTracker;
 use crate::membership::admission::{Admission, FreshnessMonitor, JoinTokenTracker, PendingEvictions};
 use crate::membership::upkeep::MembershipMonitor;
+use crate::mutation::NodeRules;
 use crate::nodes::identity::{IdentityStore, SharedIdentity};
 use crate::nodes::join::JoinBackoff;
 use crate::nodes::outbox::Outbox;
@@ -494,7 +495,7 @@ fn make_shell(
     };
     let settings = LeaderSettings { timing, plan, moves_in_flight: MOVES_IN_FLIGHT };
     Ok(Shell::new(ShellParts {
-        node: NodeCore::new(me, boot, timing, shard_count, stored_shards),
+        node: NodeCore::with_rules(NodeRules, me, boot, timing, shard_count, stored_shards),
         leader: LeaderCore::new(settings).with_size_reports(options.size_reports),
         logs,
         state,

@@ -116,3 +116,5 @@ pub const EPHEMERAL_FRAMES: FormatLevel = FormatLevel(11);
 pub const OBJECT_COMMANDS: FormatLevel = FormatLevel(11);
 /// A call can change more SQL pages than one log entry holds.
 pub const PAGE_PATCHES: FormatLevel = FormatLevel(11);
+/// Nodes relay calls with streamed bodies.
+pub const TUNNEL_RELAYS: FormatLevel = FormatLevel(11);

@@ -252,7 +252,7 @@ impl Artifacts {
         self.directory.join(format!("{SQLITE_PREFIX}{digest}.{fingerprint:016x}.native"))
     }
 
-    /// Writes a file atomically.
+    /// Writes a file atomically and durably.
     fn write_atomic(&self, path: &Path, parts: &[&[u8]]) -> io::Result<()> {
         let number = self.temp_counter.fetch_add(1, Ordering::Relaxed);
         let part = self.directory.join(format!("{}-{number}.part", std::process::id()));
@@ -264,7 +264,11 @@ impl Artifacts {
             // Report the original error. A leftover temporary file is deleted on the next start.
             let _ = fs::remove_file(&part);
         }
-        result
+        result?;
+        // A deploy is confirmed once the nodes have its component, so the name must survive a power cut too.
+        // So must the directory's own name.
+        File::open(&self.directory)?.sync_all()?;
+        File::open(self.directory.join("..")).map_or(Ok(()), |parent| parent.sync_all())
     }
 }
 

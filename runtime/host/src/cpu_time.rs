@@ -16,7 +16,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
 use wasmtime::{Trap, UpdateDeadline};
 
 use crate::scheduler::TimeSlice;
@@ -216,8 +215,12 @@ pub fn meter_cpu<F: Future>(
 }
 
 /// Returns the CPU time that the current thread has used.
+#[expect(unsafe_code, reason = "rustix bypasses libc, where the simulator replaces the clocks")]
 fn thread_time_ns() -> u64 {
-    let time = clock_gettime(ClockId::ThreadCPUTime);
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the pointer is valid.
+    let status = unsafe { libc::clock_gettime(libc::CLOCK_THREAD_CPUTIME_ID, &mut time) };
+    assert_eq!(status, 0, "Linux always has this clock");
     let ns = Duration::new(time.tv_sec.unsigned_abs(), u32::try_from(time.tv_nsec).unwrap_or(0)).as_nanos();
     // A `u64` holds 584 years of nanoseconds.
     u64::try_from(ns).unwrap_or(u64::MAX)

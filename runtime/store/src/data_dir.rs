@@ -79,7 +79,7 @@ impl DataDir {
     pub fn open(path: &Path) -> Result<DataDir, DataDirError> {
         let fail = DataDirError::open_failed;
         rustix::process::umask(Mode::RWXG | Mode::RWXO);
-        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(fail("create", path))?;
+        create_dir(path).map_err(fail("create", path))?;
         let lock_path = path.join(LOCK_FILE);
         let mut options = OpenOptions::new();
         let lock = options.create(true).write(true).truncate(false).mode(0o600).open(&lock_path);
@@ -196,6 +196,28 @@ pub(crate) fn damaged_path(path: &Path) -> PathBuf {
 pub(crate) fn sync_dir(dir: &Path) -> io::Result<()> {
     let dir = if dir.as_os_str().is_empty() { Path::new(".") } else { dir };
     open_with_retry(|| File::open(dir))?.sync_all()
+}
+
+/// Creates a private directory and its missing parents, so that they survive a power cut. Synced files would
+/// otherwise vanish with them.
+pub(crate) fn create_dir(dir: &Path) -> io::Result<()> {
+    let missing = dir.ancestors().take_while(|path| !path.exists()).count();
+    DirBuilder::new().recursive(true).mode(0o700).create(dir)?;
+    // An existing directory may be from a process that was killed before this sync.
+    for parent in dir.ancestors().skip(1).take(missing.max(1)) {
+        match sync_dir(parent) {
+            // The parent of a data directory may be unreadable, or on a read-only file system.
+            Err(error)
+                if matches!(
+                    error.kind(),
+                    io::ErrorKind::PermissionDenied
+                        | io::ErrorKind::InvalidInput
+                        | io::ErrorKind::ReadOnlyFilesystem
+                ) => {}
+            result => result?,
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -34,7 +34,7 @@ mod scrub;
 mod table;
 mod transaction;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -42,7 +42,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::Notify;
 
-use crate::data_dir::sync_dir;
+use crate::data_dir::create_dir;
 use crate::db::DbError;
 use crate::space::DiskSpace;
 use layout::{Group, Layout};
@@ -135,8 +135,7 @@ impl StateStore {
     /// Opens or creates the store in `dir`. Reads only the manifest, and tables that are known to be damaged.
     /// Deletes nothing. Fails with [`DbError::Damaged`] if the manifest is lost.
     pub fn open(dir: &Path, space: &DiskSpace, options: StoreOptions) -> Result<StateStore, DbError> {
-        fs::create_dir_all(dir).map_err(DbError::io("create", dir))?;
-        sync_dir(dir.parent().unwrap_or(dir)).map_err(DbError::io("sync the parent of", dir))?;
+        create_dir(dir).map_err(DbError::io("create", dir))?;
         let lock = lock::acquire(dir)?;
         let table_ids = table::list(dir)?;
         let tables = Arc::new(TableDir::new(dir, options.cache_bytes, &table_ids));
@@ -238,6 +237,9 @@ impl StoreInner {
         let mut new = Layout::clone(&old);
         change(&mut new);
         new.groups.retain(|_, group| group.is_damaged || !group.runs.is_empty());
+        if cfg!(debug_assertions) {
+            new.assert_invariants();
+        }
         let (old_tables, new_tables) = (old.tables(), new.tables());
         let encoded = manifest::encode(&new);
         self.reserve.claim(Purpose::Cleanup, manifest::disk_bytes(&encoded))?;

@@ -25,7 +25,6 @@ mod writer;
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::os::unix::fs::DirBuilderExt;
 use std::path::Path;
 use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
@@ -177,8 +176,7 @@ impl Wal {
         known: Option<KnownLog>,
     ) -> Result<(Wal, RecoveryReport), WalError> {
         options.check()?;
-        let create_result = std::fs::DirBuilder::new().recursive(true).mode(0o700).create(dir);
-        create_result.map_err(WalError::io("create", dir))?;
+        crate::data_dir::create_dir(dir).map_err(WalError::io("create", dir))?;
         let expected = known
             .map(|KnownLog { disk, .. }| segment::ExpectedHeader { disk, file_bytes: options.segment_bytes });
         let recovered_wal = match recovery::recover(dir, expected)? {

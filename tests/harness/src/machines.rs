@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use shardloom_api::nodes::NodeState;
 use shardloom_api::status::Status;
 use tempfile::TempDir;
@@ -85,7 +85,7 @@ impl Machines {
             ensure!(clusters.len() == 1, "{clusters:?}");
             clusters.pop_first().context("no cluster")
         });
-        result.with_context(|| self.logs())
+        result.map_err(|error| anyhow!("{error:#}\n{}", self.logs()))
     }
 
     pub fn logs(&self) -> String {

@@ -170,7 +170,7 @@ impl Drop for NodeProcess {
 pub fn clean_environment(command: &mut Command, directory: &Path) {
     for (name, _) in std::env::vars_os() {
         let text = name.to_string_lossy();
-        if text.starts_with("SHARDLOOM_") && text != "SHARDLOOM_LOG" {
+        if text.starts_with("SHARDLOOM_") && text != "SHARDLOOM_LOG" && text != "SHARDLOOM_BREAK" {
             command.env_remove(&name);
         }
     }

@@ -5,7 +5,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
+use crate::simulation::Simulation;
+
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Simulated time is free, but each poll costs CPU time.
+const SIMULATED_POLL_INTERVAL: Duration = Duration::from_millis(150);
 
 /// An error that waiting cannot fix, such as the exit of a process.
 #[derive(Debug)]
@@ -32,6 +36,7 @@ pub fn until<T>(description: &str, timeout: Duration, mut condition: impl FnMut(
             Err(error) if Instant::now() >= deadline => {
                 bail!("timed out after {timeout:?} waiting for {description}; last error: {error:#}")
             }
+            Err(_) if Simulation::current().is_some() => thread::sleep(SIMULATED_POLL_INTERVAL),
             Err(_) => thread::sleep(POLL_INTERVAL),
         }
     }

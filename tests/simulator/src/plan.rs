@@ -27,9 +27,9 @@ pub(crate) struct RunOptions {
     /// Inject only these kinds of fault. By default, each seed picks some.
     #[arg(long = "fault", value_name = "KINDS", value_delimiter = ',')]
     pub(crate) faults: Vec<FaultKind>,
-    /// Make one kind of sync do nothing, to check that the scenarios notice.
-    #[arg(long, value_name = "FILE")]
-    pub(crate) skip_sync: Option<SkippedSync>,
+    /// Plant a bug, to check that the scenarios find it. All but the syncs need a test build.
+    #[arg(long, value_name = "BUG")]
+    pub(crate) mutation: Option<Mutation>,
     /// The nodes' log filter, as in SHARDLOOM_LOG. Another filter gives another schedule.
     #[arg(long, value_name = "FILTER")]
     pub(crate) log: Option<String>,
@@ -78,11 +78,15 @@ pub(crate) enum FaultKind {
 }
 
 #[derive(Clone, Copy, ValueEnum, Serialize, Deserialize)]
-pub(crate) enum SkippedSync {
-    Log,
-    Table,
-    Manifest,
-    Directory,
+pub(crate) enum Mutation {
+    EpochCheck,
+    EarlyReply,
+    EarlyAck,
+    TimerRefire,
+    LogSync,
+    TableSync,
+    ManifestSync,
+    DirectorySync,
 }
 
 /// The independent sequences of random numbers in a run.
@@ -105,13 +109,13 @@ impl Plan {
 /// Formats the options that replay the run.
 impl fmt::Display for Plan {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let RunOptions { seconds, faults, skip_sync, log } = &self.options;
+        let RunOptions { seconds, faults, mutation, log } = &self.options;
         write!(f, "--seed {} --scenario {}", self.seed, name(&self.scenario))?;
         if *seconds != DEFAULT_SECONDS {
             write!(f, " --seconds {seconds}")?;
         }
         faults.iter().try_for_each(|kind| write!(f, " --fault {}", name(kind)))?;
-        skip_sync.iter().try_for_each(|file| write!(f, " --skip-sync {}", name(file)))?;
+        mutation.iter().try_for_each(|bug| write!(f, " --mutation {}", name(bug)))?;
         log.iter().try_for_each(|filter| write!(f, " --log '{filter}'"))
     }
 }

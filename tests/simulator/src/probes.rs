@@ -11,13 +11,16 @@ use shardloom_harness::{Cluster, HttpClient};
 
 /// The time within which a ready node serves every key when a node or a link fails.
 pub(crate) const FAILOVER_TIMEOUT: Duration = Duration::from_secs(5);
-pub(crate) const WORKLOAD: &str = "probe";
-pub(crate) const DEPLOY_FLAGS: [&str; 2] = ["--state-scope=object", "--callers=token"];
-/// Enough that every node owns one of them.
-pub(crate) const KEYS: usize = 10;
+/// Half of the keys get calls with streamed bodies, which take another path between nodes.
+pub(crate) const KEYS: usize = 12;
 /// A node that answers `/readyz` later is not ready.
 const READINESS_TIMEOUT: Duration = Duration::from_secs(1);
 const RETRY_DELAY: Duration = Duration::from_millis(250);
+
+pub(crate) fn deploy(cluster: &Cluster) -> Result<()> {
+    cluster.deploy("counter", "probe", &["--state-scope=object", "--callers=token"])?;
+    cluster.deploy("web-stream", "stream", &["--state-scope=object", "--key-from=header:x-key", "--stream"])
+}
 
 /// A client with a valid token, which calls through one node.
 pub(crate) struct Probe {
@@ -45,8 +48,18 @@ impl Probe {
 
     /// Writes once, and returns the error, if any. Fails if the error tells the client not to retry.
     pub(crate) fn write(&self, key: usize, timeout: Duration) -> Result<Option<String>> {
-        let url = self.url.clone() + &call_path(WORKLOAD, &format!("key-{key}"), "add");
-        let request = self.http.request("POST", url).token(&self.token).body("1");
+        let name = format!("key-{key}");
+        let path = if key.is_multiple_of(2) {
+            call_path("probe", &name, "add")
+        } else {
+            "/w/stream/count".to_owned()
+        };
+        let request = self
+            .http
+            .request("POST", self.url.clone() + &path)
+            .token(&self.token)
+            .header("x-key", &name)
+            .body("1");
         let request = request.header("shardloom-timeout-ms", &timeout.as_millis().max(1).to_string());
         let reply = match request.timeout(timeout + READINESS_TIMEOUT).send() {
             Ok(reply) if reply.status == 200 => return Ok(None),

@@ -8,7 +8,7 @@ use shardloom_preload::world::{Hashes, MILLISECOND, SECOND, SyncTarget, Timing};
 use shardloom_preload::{log, send_signal, world};
 
 use crate::nemesis::Nemesis;
-use crate::plan::{Plan, SkippedSync, Stream};
+use crate::plan::{Mutation, Plan, Stream};
 use crate::report::Report;
 use crate::sandbox::Sandbox;
 use crate::scenarios;
@@ -47,12 +47,13 @@ fn configure(plan: &Plan) {
     let think_time = Duration::from_millis(*random.pick(&[100, 200, 400]));
     log("setup", &format!("{timing:?}, think time {think_time:?}"));
     world().timing.set(timing);
-    world().ignored_syncs.set(match plan.options.skip_sync {
-        None => SyncTarget::Nothing,
-        Some(SkippedSync::Log) => SyncTarget::Log,
-        Some(SkippedSync::Table) => SyncTarget::Table,
-        Some(SkippedSync::Manifest) => SyncTarget::Manifest,
-        Some(SkippedSync::Directory) => SyncTarget::StateDirectory,
+    world().ignored_syncs.set(match plan.options.mutation {
+        Some(Mutation::LogSync) => SyncTarget::Log,
+        Some(Mutation::TableSync) => SyncTarget::Table,
+        Some(Mutation::ManifestSync) => SyncTarget::Manifest,
+        Some(Mutation::DirectorySync) => SyncTarget::StateDirectory,
+        // The node itself implements the other mutations.
+        _ => SyncTarget::Nothing,
     });
     Simulation { send_signal, think_time }.enable();
 }

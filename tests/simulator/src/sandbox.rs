@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_harness::{artefacts, tool, until};
 use shardloom_preload::LIBRARY_PATH;
 
-use crate::plan::Plan;
+use crate::plan::{Plan, name};
 use crate::report::Report;
 
 /// The first argument of the process inside the sandbox.
@@ -80,6 +80,7 @@ impl Sandbox {
         input.rewind()?;
         let mut command = isolated(&std::env::current_exe()?);
         command.arg(RUN_ARGUMENT).envs(plan.options.log.iter().map(|filter| ("SHARDLOOM_LOG", filter)));
+        command.envs(plan.options.mutation.iter().map(|mutation| ("SHARDLOOM_BREAK", name(mutation))));
         let mut child = command.stdin(input).stdout(output.try_clone()?).stderr(log.try_clone()?).spawn()?;
         let exit = until("the run", RUN_TIMEOUT, || child.try_wait()?.context("a thread may be spinning"));
         child.kill()?;

@@ -66,7 +66,8 @@ impl Sweep {
         Sandbox::probe().context(
             "this machine cannot run the simulator, which needs util-linux, and root or user namespaces",
         )?;
-        let sandbox = Sandbox::new(&self.binary.clone().map_or_else(artefacts::binary, Ok)?)?;
+        let test_build = artefacts::profile_directory()?.join("shardloom");
+        let sandbox = Sandbox::new(self.binary.as_ref().unwrap_or(&test_build))?;
         let allowed_cpus = sched_getaffinity(None)?;
         let cpus = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|cpu| allowed_cpus.is_set(*cpu)));
         let (first, count) = self.seed.map_or((self.first_seed, self.seeds), |seed| (seed, 1));

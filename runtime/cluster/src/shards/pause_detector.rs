@@ -10,9 +10,7 @@
 //! docs/operations/troubleshooting.md.
 
 use std::sync::atomic::{AtomicI64, Ordering};
-use std::time::Duration;
-
-use rustix::time::{ClockId, clock_gettime};
+use std::time::{Duration, UNIX_EPOCH};
 
 use crate::clock;
 
@@ -35,8 +33,7 @@ impl Default for PauseDetector {
 /// Returns how far the wall clock is ahead of the monotonic clock, in nanoseconds.
 fn wall_offset_ns() -> i64 {
     // In this order, preemption between the two reads makes the wall clock look slower, never faster.
-    let wall = clock_gettime(ClockId::Realtime);
-    let wall = wall.tv_sec * 1_000_000_000 + wall.tv_nsec;
+    let wall = UNIX_EPOCH.elapsed().map_or(0, |time| time.as_nanos() as i64);
     wall.saturating_sub_unsigned(clock::now().0)
 }
 

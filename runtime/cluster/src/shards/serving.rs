@@ -17,14 +17,8 @@ use shardloom_sharding::protocol::timing::Time;
 use tokio::sync::{Notify, watch};
 
 use crate::clock;
+use crate::mutation::Mutation;
 use crate::shards::pause_detector::PauseDetector;
-
-/// Whether this build replies without a live lease and under stale epochs, so that a fault test can prove
-/// that it detects this. True only when compiled with `SHARDLOOM_BREAK=epoch-check` in the environment.
-pub const SKIPS_EPOCH_CHECK: bool = match option_env!("SHARDLOOM_BREAK") {
-    Some(broken) => matches!(broken.as_bytes(), b"epoch-check"),
-    None => false,
-};
 
 /// The reason that a call cannot start on this node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -95,7 +89,7 @@ impl ServingTable {
             Err(NotServing::NotOwner)
         } else if row.is_held.load(Ordering::SeqCst) {
             Err(NotServing::HandingOver)
-        } else if !self.lease_live() && !SKIPS_EPOCH_CHECK {
+        } else if !self.lease_live() && !Mutation::EpochCheck.is_active() {
             Err(NotServing::NoLease)
         } else {
             Ok(())
@@ -160,7 +154,8 @@ impl ServingTable {
     pub(crate) fn start(&self, shard: ShardId, epoch: Epoch) {
         if let Some(row) = self.row(shard) {
             // Leave `held` unchanged, because the shard may have been held since the decision to serve it.
-            row.epoch.store(epoch.0, Ordering::SeqCst);
+            let previous = row.epoch.swap(epoch.0, Ordering::SeqCst);
+            debug_assert!(previous == 0 || previous == epoch.0, "shard {shard} is served in two epochs");
         }
     }
 
@@ -217,7 +212,8 @@ impl CallPermit {
 
     /// Returns whether the call's reply may be sent now (rule 18).
     pub fn may_reply(&self) -> bool {
-        SKIPS_EPOCH_CHECK || self.table.serving(self.shard) == Some(self.epoch) && self.table.lease_live()
+        Mutation::EpochCheck.is_active()
+            || self.table.serving(self.shard) == Some(self.epoch) && self.table.lease_live()
     }
 }
 

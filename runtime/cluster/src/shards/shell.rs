@@ -39,6 +39,7 @@ use self::inputs::{ITERATION_MESSAGES_MAX, PendingInputs};
 use crate::control_log::writer::with_timestamp;
 use crate::leadership::inputs::{LeaderDriver, LeaderUpdate};
 use crate::leadership::status::StatusCell;
+use crate::mutation::NodeRules;
 use crate::nodes::outbox::Outbox;
 use crate::raft::{AppliedEvent, Raft, SharedAppliedState, WritePause};
 use crate::shards::serving::ServingTable;
@@ -72,7 +73,7 @@ pub enum ShellMessage {
 
 /// The shell's dependencies.
 pub struct ShellParts {
-    pub node: NodeCore,
+    pub node: NodeCore<NodeRules>,
     /// The leader's core. Passive unless this node is the leader.
     pub leader: LeaderCore,
     pub logs: ShardLogs,

@@ -47,7 +47,7 @@ pub async fn run(server: Arc<NodeServer>) {
             secrets::sync_keys(&server),
             expired_tokens::revoke(&server),
             operations::expire_backups(&server),
-            server.router.relays.probe_unreachable(&server.cluster),
+            server.router.relays.probe_links(&server.cluster),
             server.router.relays.poll_clocks(&server.cluster),
             admission::report_usage(&server.admission, &server.cluster),
             server.admission.refresh_issuers(&server.cluster),

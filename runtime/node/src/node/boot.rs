@@ -14,6 +14,7 @@ use sha2::{Digest as _, Sha256};
 use shardloom_api::credentials::Credentials;
 use shardloom_api::text::{decode, trim_token};
 use shardloom_cluster::gossip::GossipTiming;
+use shardloom_cluster::mutation::Mutation;
 use shardloom_cluster::nodes::join::JoinBackoff;
 use shardloom_cluster::raft::RaftTiming;
 use shardloom_cluster::service::PeerServer;
@@ -60,12 +61,6 @@ const FAILURES_FILE: &str = "failures";
 /// The file that holds the encryption keys for secrets, in each node's data directory.
 const SECRET_KEYS_FILE: &str = "secrets.keys";
 
-/// The guarantees that a build with `SHARDLOOM_BREAK` violates on purpose. A normal build violates none.
-const INJECTED_BUGS: [(bool, &str); 2] = [
-    (shardloom_store::wal::SKIPS_FDATASYNC, "acknowledges writes without syncing them to disk"),
-    (shardloom_cluster::shards::serving::SKIPS_EPOCH_CHECK, "serves requests under stale epochs"),
-];
-
 /// Starts the call threads, which one or several nodes may use. Each node also has its own cluster threads.
 /// Fails if a limit is out of range or threads cannot be spawned.
 pub fn runtime(limits: &Limits) -> anyhow::Result<CallRuntime> {
@@ -92,12 +87,9 @@ async fn run_until_shutdown(
     if UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0)).is_err() {
         config.listen.fall_back_to_ipv4();
     }
-    for (broken, description) in INJECTED_BUGS {
-        if broken {
-            tracing::error!(
-                "THIS BUILD IS BROKEN ON PURPOSE for testing: it {description}. Never use it for real data."
-            );
-        }
+    let mutation = Mutation::ALL.into_iter().find(|mutation| mutation.is_active()).map(Mutation::name);
+    if let Some(bug) = mutation.or(shardloom_store::wal::SKIPS_FDATASYNC.then_some("fdatasync")) {
+        tracing::error!(bug, "THIS BUILD IS BROKEN ON PURPOSE for testing. Never use it for real data.");
     }
     // Bind first, so that a port conflict is detected before anything is written.
     let listener = TcpListener::bind(config.listen.http)

@@ -80,6 +80,11 @@ impl NodeServer {
         let Some(request) = streams::read_request(&mut tunnel, idle_max).await else { return };
         if request == PeerRequest::AdminApi {
             Box::pin(peer_api::serve(self, tunnel, idle_max)).await;
+        } else if let PeerRequest::Relay(relay) = request {
+            // The owner would trust this node with the request.
+            if !self.cluster.is_removed(peer) {
+                streams::relay_stream(&self.cluster, *relay, tunnel).await;
+            }
         } else if let Some((call, identity)) = self.client_call(peer, request) {
             streams::handle_stream(&self.router, call, identity, tunnel, idle_max).await;
         }

@@ -49,7 +49,7 @@ async fn notify(server: &NodeServer, node: NodeId, cursor: &mut u64) {
             return;
         }
         let (request, deadline) = (rpc::ForgetObjects(objects), Instant::now() + TIMEOUT);
-        if server.cluster.rpc(node, TrafficClass::Control, request, deadline).await.is_err() {
+        if server.rpc_with_relay(node, TrafficClass::Control, request, deadline).await.is_err() {
             tracing::debug!(%node, "a peer did not acknowledge erased objects");
             return;
         }

@@ -207,10 +207,10 @@ pub(super) async fn stored_rows(
             let (class, deadline) = (TrafficClass::Control, Instant::now() + PEER_TIMEOUT);
             let reply = match order {
                 RowOrder::Ascending => {
-                    server.cluster.rpc(owner, class, rpc::ObjectRows(params), deadline).await
+                    server.rpc_with_relay(owner, class, rpc::ObjectRows(params), deadline).await
                 }
                 RowOrder::Descending => {
-                    server.cluster.rpc(owner, class, rpc::ObjectRowsReverse(params), deadline).await
+                    server.rpc_with_relay(owner, class, rpc::ObjectRowsReverse(params), deadline).await
                 }
             };
             reply.unwrap_or_else(|error| {

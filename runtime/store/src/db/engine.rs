@@ -17,8 +17,11 @@ use std::time::{Duration, Instant};
 
 use super::error::DbError;
 use super::{SLED_FILE, VALUE_BYTES_MAX, run_sled};
+use crate::data_dir::sync_dir;
 use crate::descriptors::open_with_retry;
 
+/// The file in which sled stores its segment size and version.
+const CONFIG_FILE: &str = "conf";
 /// The length of a segment, in bytes. It cannot be changed for an existing database.
 pub(super) const SEGMENT_BYTES: usize = 8 << 20;
 /// The maximum length, in bytes, of a key stored next to values of [`VALUE_BYTES_MAX`].
@@ -69,6 +72,12 @@ impl Drop for SledHandle {
 pub(super) fn open(dir: &Path, step: &'static str, segment_bytes: usize) -> Result<SledHandle, DbError> {
     let sled = run_sled(dir, step, || config(dir, segment_bytes).open())?;
     let file = open_with_retry(|| File::open(dir.join(SLED_FILE))).map_err(DbError::io(step, dir))?;
+    // sled never syncs this file, and cannot open the database if it is incomplete.
+    let config_file = open_with_retry(|| File::open(dir.join(CONFIG_FILE)));
+    config_file
+        .and_then(|file| file.sync_all())
+        .and_then(|()| sync_dir(dir))
+        .map_err(DbError::io(step, dir))?;
     Ok(SledHandle { sled, file })
 }
 

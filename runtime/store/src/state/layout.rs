@@ -43,6 +43,25 @@ impl Layout {
         tables
     }
 
+    /// Panics if a read could miss an entry, or a merge could lose one.
+    pub(super) fn assert_invariants(&self) {
+        for (id, group) in &self.groups {
+            for run in &group.runs {
+                assert!(!run.slices.is_empty(), "group {id} has an empty run");
+                assert!(run.slices.is_sorted_by(|a, b| a.start < b.start), "group {id} has an unsorted run");
+            }
+            for slice in group.slices() {
+                assert!(
+                    slice.start.starts_with(&id.to_be_bytes()),
+                    "group {id} has a slice of another group"
+                );
+                assert!(group.is_damaged || !slice.is_incomplete, "group {id} hides a loss");
+            }
+            let bounds = group.merges.iter().flat_map(|merge| [merge.runs.start, merge.runs.end]);
+            assert!(bounds.chain([group.runs.len()]).is_sorted(), "the merges of group {id} overlap");
+        }
+    }
+
     /// Returns a group for modification, unless it was cleared after `old` was read.
     pub(super) fn group_mut(&mut self, id: GroupId, old: &Group) -> Option<&mut Group> {
         self.groups.get_mut(&id).filter(|group| group.instance == old.instance).map(Arc::make_mut)

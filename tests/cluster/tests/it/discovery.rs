@@ -9,16 +9,13 @@ use std::thread::sleep;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_api::nodes::NodeState;
-use shardloom_api::status::Status;
 use shardloom_harness::capability::Capability;
 use shardloom_harness::machines::{BOOTSTRAP_TIMEOUT, Machines};
 use shardloom_harness::name_server::NameServer;
 use shardloom_harness::network::Network;
 use shardloom_harness::process::NodeProcess;
 use shardloom_harness::random::Random;
-use shardloom_harness::{HttpClient, until};
-use tempfile::TempDir;
+use shardloom_harness::until;
 
 /// Default number of clusters to form.
 const RUNS: u64 = 2;

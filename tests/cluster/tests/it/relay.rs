@@ -1,44 +1,74 @@
-//! Two nodes that cannot reach each other, although both can reach the leader.
+//! One broken link between two nodes. The simulator checks the time bounds.
 
 use std::time::Duration;
 
-use anyhow::ensure;
-use shardloom_harness::ClusterOptions;
+use anyhow::{Result, ensure};
 use shardloom_harness::capability::Capability;
 use shardloom_harness::cluster::with_cluster;
+use shardloom_harness::http::call_path;
 use shardloom_harness::namespaces::Cut;
 use shardloom_harness::network::Network;
-
-use crate::upgrades::wait_for_latest_format_level;
+use shardloom_harness::{Cluster, ClusterOptions};
 
 /// Timeout for any step on a loaded machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
+/// Shorter than the timeouts of a connection and of a dial, so that no call sees the link fail.
+const CALL_TIMEOUT_MS: &str = "3000";
+const KEYS: usize = 12;
 
-#[test]
-fn calls_relay_around_partition() {
+/// Writes every key through every ready node, with and without streamed bodies. Returns the number of nodes.
+fn write_all(cluster: &Cluster) -> Result<usize> {
+    let is_ready =
+        |node: &usize| cluster.request(*node, "GET", "/readyz").send().is_ok_and(|reply| reply.status == 200);
+    let ready = Vec::from_iter((0..cluster.size()).filter(is_ready));
+    let large_body = "x".repeat(300_000);
+    for (node, key) in ready.iter().flat_map(|node| (0..KEYS).map(|key| (*node, key.to_string()))) {
+        let post =
+            |path: &str| cluster.request(node, "POST", path).header("shardloom-timeout-ms", CALL_TIMEOUT_MS);
+        post(&call_path("w", &key, "add")).body("1").send()?.ensure_ok()?;
+        let reply =
+            post("/w/files/echo").header("x-key", &key).body(large_body.as_str()).send()?.ensure_ok()?;
+        ensure!(reply.text() == large_body, "{} bytes were echoed", reply.body.len());
+    }
+    Ok(ready.len())
+}
+
+/// Cuts the link between two nodes, counted from the leader: in both directions, and then in each.
+fn check_link(ends: [usize; 2], ready_min: usize) {
     if !Capability::all_available(&[Capability::Namespaces]) {
         return;
     }
     let options = Network::namespaces()
         .and_then(|network| Ok(ClusterOptions { network, shards: 12, ..ClusterOptions::new(3)? }));
     with_cluster(options, |cluster| {
-        wait_for_latest_format_level(cluster)?;
+        cluster.wait_for_format_level()?;
+        cluster.cli(&["settings", "set", "flap_limit=0"])?;
         cluster.deploy("counter", "w", &[])?;
-        let leader = cluster.leader()?;
-        let (ingress, owner) = ((leader + 1) % 3, (leader + 2) % 3);
-        let owner_id = cluster.id_of(owner)?;
-        let add = |key: usize| cluster.call(ingress, "w", &format!("key-{key}"), "add", b"1")?.ensure_ok();
-        let is_on_owner =
-            |key: &usize| add(*key).is_ok_and(|reply| reply.header("shardloom-node") == owner_id);
-        let keys: Vec<usize> = (0..60).filter(is_on_owner).collect();
-        ensure!(keys.len() > 1, "the owner has {keys:?}");
-
-        cluster.network().as_namespaces()?.cut(&Cut::between(ingress, owner))?;
-        cluster.wait("a call to succeed", WAIT_TIMEOUT, |_| add(keys[0]))?;
-        for key in &keys[1..] {
-            let reply = add(*key)?;
-            ensure!(reply.text() == "2" && reply.header("shardloom-node") == owner_id, "{reply:?}");
+        cluster.deploy("web-stream", "files", &["--key-from=header:x-key", "--stream"])?;
+        for directions in [0..2, 0..1, 1..2] {
+            cluster.wait_for_members(3, WAIT_TIMEOUT)?;
+            cluster.wait_until_settled(WAIT_TIMEOUT)?;
+            let (leader, network) = (cluster.leader()?, cluster.network().as_namespaces()?);
+            let [first, second] = ends.map(|end| (leader + end) % 3);
+            network.cut(&Cut::between(first, second)[directions])?;
+            let cut_at = std::time::Instant::now();
+            cluster.wait("all keys to be served", WAIT_TIMEOUT, |cluster| {
+                ensure!(write_all(cluster)? >= ready_min, "too few nodes are ready");
+                Ok(())
+            })?;
+            println!("all keys were written {:?} after the cut", cut_at.elapsed());
+            ensure!(network.heal()? > 0, "no packet was dropped");
         }
         Ok(())
     });
+}
+
+#[test]
+fn all_nodes_serve_without_the_link_between_followers() {
+    check_link([1, 2], 3);
+}
+
+#[test]
+fn ready_nodes_serve_without_a_link_to_the_leader() {
+    check_link([0, 1], 2);
 }

@@ -95,7 +95,10 @@ pub(super) fn repair_after_losing_a_majority(operator: &mut Operator) -> Result<
 
 pub(super) fn recover_from_a_leak_and_lost_tokens(operator: &mut Operator) -> Result<()> {
     operator.retire(2)?;
-    operator.step(&["certificates", "rotate"])?;
+    // A rotation continues without its command, and no other can begin until it is complete.
+    let rotate = ["certificates", "rotate"];
+    operator.repeat(&rotate)?;
+    operator.cluster.wait("a rotation", READY_TIMEOUT, |cluster| cluster.cli(&rotate))?;
     operator.step_once(&["token", "create", "--role=admin", "--name=leaked"], "leaked")?;
     operator.repeat(&["token", "revoke", "leaked"])?;
     ensure!(!operator.cluster.cli(&["token", "list"])?.contains("leaked"));

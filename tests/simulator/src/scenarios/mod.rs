@@ -58,7 +58,7 @@ fn start_cluster(nemesis: &Nemesis, random: &mut Random) -> Result<Cluster> {
     cluster.wait_for_format_level()?;
     // So many failures in a minute would quarantine the nodes.
     cluster.cli(&["settings", "set", "flap_limit=0"])?;
-    cluster.deploy("counter", probes::WORKLOAD, &probes::DEPLOY_FLAGS)?;
+    probes::deploy(&cluster)?;
     Ok(cluster)
 }
 

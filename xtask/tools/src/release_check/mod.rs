@@ -8,6 +8,7 @@ use std::path::PathBuf;
 
 use anyhow::{Result, ensure};
 use clap::{Args, ValueEnum};
+use shardloom_harness::artefacts;
 use xtask::suite::{self, Outcome, Report, Skips, Suite, SuiteResult, Tier};
 use xtask::test::nextest::Nextest;
 use xtask::wasm_target::{Toolchain, repository};
@@ -19,6 +20,9 @@ use crate::faults::FaultKind;
 
 /// The number of suites into which the Rust tests are split, so that an interruption costs only minutes.
 const RUST_PARTITIONS: usize = 4;
+/// The seeds of the simulator are split for the same reason.
+const SIMULATOR_SWEEPS: u32 = 2;
+const SEEDS_PER_SWEEP: u32 = 250;
 
 // The nextest filters of the tests that run against a release build.
 const H2SPEC_TEST: &str = "test(=http2_suite::passes_h2spec)";
@@ -115,6 +119,9 @@ fn suites<'a>(toolchain: &'a Toolchain, binaries: &'a Binaries) -> Vec<Suite<'a>
         Suite::new(name(OptionalTool::Training), || binaries.train()),
         Suite::new("packages", || packages(binaries)),
     ]);
+    for number in 0..SIMULATOR_SWEEPS {
+        suites.push(Suite::new(format!("simulator-{}", number + 1), move || sweep(number * SEEDS_PER_SWEEP)));
+    }
     for &kind in FaultKind::value_variants() {
         suites.push(Suite::new(format!("fault-{}", name(kind)), move || fault(kind, binaries)));
     }
@@ -132,6 +139,13 @@ fn packages(binaries: &Binaries) -> Result<Skips> {
     step::program(std::env::current_exe()?, arguments).run()?;
     test::package_checks::fetch();
     nextest(PACKAGE_TESTS).env("SHARDLOOM_BIN", binary).run()
+}
+
+/// Uses the test build, because a release build has fewer assertions.
+fn sweep(first_seed: u32) -> Result<Skips> {
+    let arguments = [format!("--first-seed={first_seed}"), format!("--seeds={SEEDS_PER_SWEEP}")];
+    step::program(artefacts::profile_directory()?.join("simulator"), arguments).run()?;
+    Ok(Skips::new())
 }
 
 fn fault(kind: FaultKind, binaries: &Binaries) -> Result<Skips> {

@@ -87,6 +87,10 @@ impl Shell {
             last = ticket.seq();
         }
         self.parts.logs.mark_submitted();
+        debug_assert!(
+            self.unsynced.back().is_none_or(|(_, previous)| *previous < seq),
+            "writes are out of order"
+        );
         self.unsynced.push_back((last, seq));
         Ok(())
     }

@@ -14,6 +14,7 @@ use super::flush_counts::{FlushCounts, FlushStats};
 use super::keys::StateCopy;
 use super::served::ServedState;
 use super::unflushed::Unflushed;
+use crate::mutation::Mutation;
 
 #[derive(Debug)]
 struct ServedEntry {
@@ -82,6 +83,7 @@ impl ServedStates {
 
     pub(crate) fn start(&self, state: ServedState, committed: watch::Sender<Position>) {
         let (shard, sequenced_position) = (state.at().shard, state.last());
+        let epoch = state.at().epoch;
         let row = ServedEntry {
             state: Arc::new(state),
             committed,
@@ -90,6 +92,7 @@ impl ServedStates {
             withheld: None,
         };
         if let Some(old) = self.rows().insert(shard, row) {
+            debug_assert!(old.state.at().epoch <= epoch, "shard {shard} returns to epoch {epoch}");
             old.state.stop();
         }
     }
@@ -117,6 +120,9 @@ impl ServedStates {
             return Err(StateError::Diverged { shard: shard_epoch.shard, expected, found: position });
         }
         row.sequenced = position;
+        if Mutation::EarlyReply.is_active() {
+            row.commit(position);
+        }
         Ok(())
     }
 
@@ -124,6 +130,7 @@ impl ServedStates {
     pub(crate) fn record_committed(&self, shard_epoch: ShardEpoch, position: Position) {
         if let Some(row) = self.rows().get_mut(&shard_epoch.shard).filter(|row| row.state.at() == shard_epoch)
         {
+            debug_assert!(position <= row.sequenced, "{shard_epoch:?} commits {position:?} beyond its log");
             row.commit(position);
         }
     }

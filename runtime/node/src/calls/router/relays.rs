@@ -2,6 +2,9 @@
 //!
 //! The relay only copies bytes. The owner makes all decisions as usual, and the shard's log deduplicates a
 //! call that arrives twice.
+//!
+//! A connection takes seconds to time out, and a request may expire before that. So each link that carries
+//! requests is probed, and a failed probe also ends the requests that wait on it.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -12,17 +15,23 @@ use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
 use shardloom_control::features;
 use shardloom_protocol::call::CallReply;
-use shardloom_protocol::peer::{PeerReply, PeerRequest, RelayRequest};
+use shardloom_protocol::peer::{PeerReply, PeerRequest, RelayRequest, rpc};
 use shardloom_sharding::ids::{Epoch, NodeId};
 use shardloom_transport::TrafficClass;
+use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use super::peer_clocks::PeerClocks;
 use crate::cluster::ClusterClient;
-use crate::cluster::peers::PeerRequestError;
+use crate::cluster::peers::{PeerRequestError, decode_reply};
 
-/// The interval and the timeout for probing an unreachable node.
-const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval between probes, and the time after which an unanswered one is repeated through a relay.
+const PROBE_INTERVAL: Duration = Duration::from_millis(250);
+/// The timeout of a probe through a relay. It ends an interval before the direct one, so that a peer that was
+/// only busy has the time to answer both.
+const RELAYED_PROBE_TIMEOUT: Duration = Duration::from_millis(500);
+/// The timeout of a direct probe. It allows several retransmissions.
+const DIRECT_PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Routes requests to peers, directly or through a relay.
 #[derive(Debug, Default)]
@@ -30,6 +39,8 @@ pub struct Relays {
     peers: Mutex<PeerTable>,
     /// A round-robin counter that spreads calls over the available relays.
     next_relay: AtomicUsize,
+    /// Notified when a probe finds a link broken.
+    link_failures: Notify,
 }
 
 /// Under one lock, so that a forwarded call takes it only once.
@@ -37,6 +48,8 @@ pub struct Relays {
 pub(super) struct PeerTable {
     /// The nodes that were recently unreachable.
     unreachable: BTreeSet<NodeId>,
+    /// The nodes that were sent a request since their last probe.
+    used: BTreeSet<NodeId>,
     pub(super) clocks: PeerClocks,
 }
 
@@ -44,12 +57,13 @@ pub(super) struct PeerTable {
 #[derive(Debug, Clone, Copy)]
 pub(super) struct PeerPath {
     pub(super) to: NodeId,
-    /// Whether the last direct request failed.
+    /// Whether the last direct request or probe failed.
     pub(super) needs_relay: bool,
 }
 
 impl PeerTable {
-    pub(super) fn path(&self, destination: NodeId) -> PeerPath {
+    pub(super) fn path(&mut self, destination: NodeId) -> PeerPath {
+        self.used.insert(destination);
         PeerPath { to: destination, needs_relay: self.unreachable.contains(&destination) }
     }
 }
@@ -59,7 +73,7 @@ impl Relays {
         self.peers.lock()
     }
 
-    /// Sends a call to its owner, through a relay if the last direct request failed. Fails like
+    /// Sends a call to its owner, through a relay if the direct link has failed. Fails like
     /// [`ClusterClient::request`].
     pub async fn request(
         &self,
@@ -84,15 +98,23 @@ impl Relays {
     ) -> Result<Bytes, PeerRequestError> {
         let (next, request) = match needs_relay.then(|| self.pick_relay(cluster, to)).flatten() {
             None => (to, request),
-            Some(relay_node) => {
-                let remaining_ms = deadline.saturating_duration_since(Instant::now()).as_millis();
-                let time_left_ms = u32::try_from(remaining_ms).unwrap_or(u32::MAX);
-                let relay = RelayRequest { to, is_large: class == TrafficClass::Bulk, time_left_ms, request };
-                let relay = PeerRequest::Relay(Box::new(relay)).encode();
-                (relay_node, relay.map_err(|error| PeerRequestError::NotSent(error.to_string()))?)
-            }
+            Some(relay_node) => (relay_node, wrap(to, class, request, deadline)?),
         };
-        let reply = cluster.request(next, class, request, deadline).await;
+        self.on_link(next, deadline, cluster.request(next, class, request, deadline)).await
+    }
+
+    /// Runs an exchange with a node, until a probe finds that the link to it is broken.
+    pub(super) async fn on_link<T>(
+        &self,
+        next: NodeId,
+        deadline: Instant,
+        exchange: impl Future<Output = Result<T, PeerRequestError>>,
+    ) -> Result<T, PeerRequestError> {
+        let reply = tokio::select! {
+            biased;
+            reply = exchange => reply,
+            () = self.link_failure(next) => Err(PeerRequestError::Unknown("the link has failed".into())),
+        };
         if matches!(reply, Err(PeerRequestError::NotSent(_) | PeerRequestError::Unknown(_)))
             && Instant::now() < deadline
         {
@@ -101,8 +123,17 @@ impl Relays {
         reply
     }
 
+    async fn link_failure(&self, node: NodeId) {
+        loop {
+            self.link_failures.notified().await;
+            if self.peers().unreachable.contains(&node) {
+                return;
+            }
+        }
+    }
+
     /// Picks the node to relay a call through, or returns `None` to send it directly.
-    fn pick_relay(&self, cluster: &ClusterClient, destination: NodeId) -> Option<NodeId> {
+    pub(super) fn pick_relay(&self, cluster: &ClusterClient, destination: NodeId) -> Option<NodeId> {
         let unreachable = &self.peers().unreachable;
         let view = cluster.view();
         // Without a lease this node is the one that is cut off.
@@ -117,26 +148,71 @@ impl Relays {
             .copied()
     }
 
-    /// Probes unreachable nodes until they respond again. Runs until the node stops.
-    pub async fn probe_unreachable(&self, cluster: &ClusterClient) {
-        let Ok(probe) = PeerRequest::WallClock.encode() else { return };
+    /// Probes the links that are in use or broken. Runs until the node stops.
+    pub async fn probe_links(&self, cluster: &ClusterClient) {
+        let Ok(request) = PeerRequest::WallClock.encode() else { return };
         loop {
             sleep(PROBE_INTERVAL).await;
-            let unreachable = self.peers().unreachable.clone();
-            join_all(unreachable.into_iter().map(async |node| {
-                let reply = cluster.request(
-                    node,
-                    TrafficClass::Control,
-                    probe.clone(),
-                    Instant::now() + PROBE_INTERVAL,
-                );
-                if reply.await.is_ok() || !cluster.view().members.contains_key(&node) {
-                    self.peers().unreachable.remove(&node);
-                }
-            }))
-            .await;
+            let nodes = {
+                let (view, mut peers) = (cluster.view(), self.peers());
+                peers.unreachable.retain(|node| view.members.contains_key(node));
+                &std::mem::take(&mut peers.used) | &peers.unreachable
+            };
+            join_all(nodes.into_iter().map(|node| self.probe(cluster, node, &request))).await;
         }
     }
+
+    /// A link is broken if the node answers only through a relay. A node that does not answer at all may be
+    /// busy, and its requests keep waiting until it loses its shards.
+    async fn probe(&self, cluster: &ClusterClient, node: NodeId, request: &Bytes) {
+        let mut answers_through_relay = false;
+        let relayed = async {
+            sleep(PROBE_INTERVAL).await;
+            answers_through_relay = self.probe_through_relay(cluster, node, request).await.is_some();
+            std::future::pending().await
+        };
+        let deadline = Instant::now() + DIRECT_PROBE_TIMEOUT;
+        let reply = tokio::select! {
+            reply = cluster.request(node, TrafficClass::Control, request.clone(), deadline) => reply,
+            never = relayed => never,
+        };
+        if reply.is_ok() {
+            self.peers().unreachable.remove(&node);
+        } else if answers_through_relay {
+            if self.peers().unreachable.insert(node) {
+                tracing::warn!(%node, "the link to a live node has failed; relaying its calls");
+            }
+            self.link_failures.notify_waiters();
+        } else if cluster.view().is_live(node) {
+            // Requests may still be waiting.
+            self.peers().used.insert(node);
+        }
+    }
+
+    async fn probe_through_relay(
+        &self,
+        cluster: &ClusterClient,
+        node: NodeId,
+        request: &Bytes,
+    ) -> Option<u64> {
+        let (class, deadline) = (TrafficClass::Control, Instant::now() + RELAYED_PROBE_TIMEOUT);
+        let request = wrap(node, class, request.clone(), deadline).ok()?;
+        let reply = cluster.request(self.pick_relay(cluster, node)?, class, request, deadline).await.ok()?;
+        decode_reply::<rpc::WallClock>(&reply).ok()
+    }
+}
+
+/// Wraps a request for `to` in one for a relay.
+pub(super) fn wrap(
+    to: NodeId,
+    class: TrafficClass,
+    request: Bytes,
+    deadline: Instant,
+) -> Result<Bytes, PeerRequestError> {
+    let remaining_ms = deadline.saturating_duration_since(Instant::now()).as_millis();
+    let time_left_ms = u32::try_from(remaining_ms).unwrap_or(u32::MAX);
+    let relay = RelayRequest { to, is_large: class == TrafficClass::Bulk, time_left_ms, request };
+    PeerRequest::Relay(Box::new(relay)).encode().map_err(|error| PeerRequestError::NotSent(error.to_string()))
 }
 
 /// Relays a call for another node, and returns the owner's reply unchanged.

@@ -1,5 +1,6 @@
 //! Records an object's [history](shardloom_objects::history) with its writes, and reads it for operators.
 
+use std::borrow::Cow;
 use std::hash::{BuildHasher, RandomState};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -110,12 +111,18 @@ impl CallContext<'_> {
                 self.wait_for_commit(handle.state.last_write_position()).await?;
             }
         }
-        let log_effect = self.write_rows(changes, reply).await?;
+        let undo_point = point.filter(|_| context.cause.is_some() && self.input.kind.is_edit());
+        // If this reply is lost, the retry gets the stored one.
+        let mut stored_reply = Cow::Borrowed(reply);
+        if let Some(point) = undo_point {
+            stored_reply.to_mut().headers.push((RESTORE_POINT_HEADER.to_owned(), point.to_string()));
+        }
+        let log_effect = self.write_rows(changes, &stored_reply).await?;
         shard_bytes.fetch_add(growth.cast_unsigned(), Ordering::Relaxed);
         if has_dropped {
             handle.history.note_loss();
         }
-        if let Some(point) = point.filter(|_| context.cause.is_some() && self.input.kind.is_edit()) {
+        if let Some(point) = undo_point {
             let _ = self.call.restore_point.set(point);
         }
         Ok(log_effect)

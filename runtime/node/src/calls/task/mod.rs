@@ -44,6 +44,7 @@ pub(crate) mod sql;
 mod staged_restore;
 mod streamed;
 mod timer;
+mod timer_mutation;
 mod warm_instance;
 mod write;
 

@@ -1,5 +1,6 @@
 //! Executes timers. A timer's row changes in the same batch as the writes of its call (rules 30 and 31).
 
+use shardloom_cluster::mutation::Mutation;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ use super::call::{AuthorizedCall, CallContext};
 use super::failure_report::{StoredCall, describe_failure};
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
+use super::timer_mutation;
 use super::warm_instance::{GuestResult, GuestRun, WarmInstance};
 use super::write::CallChanges;
 use crate::calls::outcome::CallOutcome;
@@ -128,6 +130,9 @@ impl ShardTask {
         now: u64,
         view: Arc<dyn StateView>,
     ) -> CallCompletion {
+        if Mutation::TimerRefire.is_active() && timer_mutation::has_fired(&timer, cx.epoch()) {
+            return cx.complete(write_timer(cx, name, None, Vec::new()).await, Ok(Ok(empty_reply())));
+        }
         let workload = cx.workload;
         let lateness = now.saturating_sub(timer.schedule.due.unwrap_or(now));
         self.context.metrics.timers.observe(Duration::from_millis(lateness).as_secs_f64());
@@ -149,7 +154,11 @@ impl ShardTask {
         } else {
             Vec::new()
         };
-        let mut write_result = write_timer(cx, name, next(run, reason).as_ref(), guest_writes).await;
+        let mut next_timer = next(run, reason);
+        if Mutation::TimerRefire.is_active() {
+            next_timer.get_or_insert_with(|| timer_mutation::retain(&timer, cx.epoch(), now));
+        }
+        let mut write_result = write_timer(cx, name, next_timer.as_ref(), guest_writes).await;
         if let (Ok(_), Ok(Ok(reply))) = (&write_result, &answer) {
             self.record_workflow_outcome(workload, stored_call, reply);
         }

@@ -212,7 +212,8 @@ pub fn owner(server: &NodeServer, shard: ShardId) -> Result<NodeId, Problem> {
 
 /// Sends an idempotent request to a shard's owner.
 async fn send_to_owner<R: Rpc>(server: &NodeServer, owner: NodeId, request: R) -> Result<R::Reply, Problem> {
-    let reply = server.cluster.rpc(owner, TrafficClass::Bulk, request, Instant::now() + PART_TIMEOUT).await;
+    let reply =
+        server.rpc_with_relay(owner, TrafficClass::Bulk, request, Instant::now() + PART_TIMEOUT).await;
     reply.map_err(|error| match error {
         RpcError::Unexpected(reply) => {
             Problem::new(Code::Internal, format!("unexpected reply from the shard's owner: {reply:?}"))

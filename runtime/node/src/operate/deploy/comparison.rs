@@ -103,7 +103,7 @@ async fn compare_on(
     }
     let request = rpc::CompareFunction(Box::new(request));
     tokio::select! {
-        reply = server.cluster.rpc(owner, TrafficClass::Bulk, request, deadline) => {
+        reply = server.rpc_with_relay(owner, TrafficClass::Bulk, request, deadline) => {
             reply.map_err(|error| format!("node {owner}: {error}"))?
         }
         _ = server.cluster.view_when(|view| !view.is_live(owner), deadline) => {

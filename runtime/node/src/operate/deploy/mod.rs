@@ -537,7 +537,8 @@ async fn validate_on_node(
 ) -> Result<(), String> {
     let attempts = async {
         loop {
-            match server.cluster.rpc(node, TrafficClass::Bulk, rpc::TryOut(trial.clone()), deadline).await {
+            match server.rpc_with_relay(node, TrafficClass::Bulk, rpc::TryOut(trial.clone()), deadline).await
+            {
                 Ok(result) => return result,
                 // Validation is idempotent, so retry for as long as the node is live.
                 Err(RpcError::NoReply(_)) if server.cluster.view().is_live(node) => sleep(RETRY_DELAY).await,

@@ -252,10 +252,10 @@ async fn request_sizes(
     let (class, deadline) = (TrafficClass::Control, Instant::now() + REPLY_TIMEOUT);
     let wait_ms = u32::try_from(REPLY_TIMEOUT.as_millis()).unwrap_or(u32::MAX);
     let await_applied = rpc::AwaitApplied { index: since_index, wait_ms };
-    if since_index > 0 && server.cluster.rpc(node, class, await_applied, deadline).await? < since_index {
+    if since_index > 0 && server.rpc_with_relay(node, class, await_applied, deadline).await? < since_index {
         return Ok(Vec::new());
     }
-    server.cluster.rpc(node, class, rpc::StateSizes(name.to_owned()), deadline).await
+    server.rpc_with_relay(node, class, rpc::StateSizes(name.to_owned()), deadline).await
 }
 
 /// Returns the workload's state size on each shard that this node serves. A size is nonzero exactly if the

@@ -19,19 +19,22 @@ use hyper::body::Frame;
 use shardloom_control::{FormatLevel, features};
 use shardloom_host::{BodyError, BodyPart, BodyStreams, IncomingBody, fields};
 use shardloom_protocol::call::{Call, GuestReply, ReplySource};
-use shardloom_protocol::peer::{PeerReply, PeerRequest};
+use shardloom_protocol::peer::{PeerReply, PeerRequest, RelayRequest};
+use shardloom_sharding::ids::NodeId;
 use shardloom_threads::run_on_call_threads;
-use shardloom_transport::Tunnel;
+use shardloom_transport::{TrafficClass, Tunnel};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
 
 use super::{ForwardAttempt, owner_changed};
 use crate::access::Identity;
 use crate::calls::outcome::{CallLocation, CallResponse};
 use crate::calls::request::{CallKind, CallRequest, StreamedBodies};
+use crate::calls::router::relays::wrap;
 use crate::calls::router::{CallRouter, RouteState, RouteStep, ShardOwner};
+use crate::cluster::ClusterClient;
 use crate::cluster::peers::PeerRequestError;
 use crate::problem::{Code, Problem};
 use crate::view::{View, Workload};
@@ -60,14 +63,14 @@ pub(super) async fn forward_stream(
     bodies: &StreamedBodies,
     tasks: &TaskTracker,
 ) -> RouteStep {
-    let ForwardAttempt { cluster, owner, format_level, .. } = *forward;
+    let ForwardAttempt { cluster, relays, owner, format_level, .. } = *forward;
     let call = match forward.encode(workload, route_state) {
         Ok(call) => call,
         Err(problem) => return RouteStep::Done(Err(problem)),
     };
     let deadline = route_state.call.deadline;
-    let tunnel = match cluster.tunnel(owner.node, deadline).await {
-        Ok(tunnel) => tunnel,
+    let (next, tunnel, call) = match open_tunnel(forward, call, deadline).await {
+        Ok(opened) => opened,
         // The bodies are untouched, so the call can be retried.
         Err(error) => return forward.handle_reply(Err(error), route_state),
     };
@@ -75,17 +78,60 @@ pub(super) async fn forward_stream(
     let Some(streams) = bodies.take() else { return RouteStep::Retry };
     let (head, head_receiver) = oneshot::channel();
     tasks.spawn(run_on_call_threads(copy_bodies(tunnel, call, format_level, streams, head)));
-    let head_result = tokio::select! {
+    let reply = async {
+        match timeout_at(deadline, head_receiver).await {
+            Ok(Ok(reply)) => Ok(reply),
+            Ok(Err(_)) => Err(PeerRequestError::Unknown("the peer closed the stream".into())),
+            Err(_) => Err(PeerRequestError::Unknown("the deadline passed".into())),
+        }
+    };
+    tokio::select! {
         biased;
-        head_result = timeout_at(deadline, head_receiver) => head_result,
-        () = owner_changed(cluster, owner) => return RouteStep::RetryInDoubt,
+        reply = relays.on_link(next, deadline, reply) => forward.handle_reply(reply, route_state),
+        () = owner_changed(cluster, owner) => RouteStep::RetryInDoubt,
+    }
+}
+
+/// Opens a tunnel to the owner, or to a relay. Returns that node, the tunnel and its first message.
+async fn open_tunnel(
+    forward: &ForwardAttempt<'_>,
+    call: Bytes,
+    deadline: Instant,
+) -> Result<(NodeId, Tunnel, Bytes), PeerRequestError> {
+    let ForwardAttempt { cluster, relays, path, format_level, .. } = *forward;
+    let needs_relay = path.needs_relay && format_level >= features::TUNNEL_RELAYS;
+    let (next, message) = match needs_relay.then(|| relays.pick_relay(cluster, path.to)).flatten() {
+        None => (path.to, call),
+        Some(relay) => (relay, wrap(path.to, TrafficClass::Requests, call, deadline)?),
     };
-    let reply = match head_result {
-        Ok(Ok(reply)) => Ok(reply),
-        Ok(Err(_)) => Err(PeerRequestError::Unknown("the peer closed the stream".into())),
-        Err(_) => Err(PeerRequestError::Unknown("the deadline passed".into())),
+    match relays.on_link(next, deadline, cluster.tunnel(next, deadline)).await {
+        Ok(tunnel) => Ok((next, tunnel, message)),
+        Err(PeerRequestError::Unknown(reason)) => Err(PeerRequestError::NotSent(reason)),
+        Err(error) => Err(error),
+    }
+}
+
+/// Relays a streamed call for another node, until that node closes the tunnel.
+pub async fn relay_stream(cluster: &ClusterClient, relay: RelayRequest, inbound: Tunnel) {
+    let deadline = Instant::now() + Duration::from_millis(relay.time_left_ms.into());
+    let Ok(outbound) = cluster.tunnel(relay.to, deadline).await else { return };
+    let stop_signal = inbound.stopped();
+    let ((mut from_sender, mut to_sender), (mut from_owner, mut to_owner)) =
+        (split(inbound), split(outbound));
+    // After an error, the missing end marker tells the receiver that the body is incomplete.
+    let copy_request = async {
+        let _ = write_chunk(&mut to_owner, &BodyPart::Data(relay.request)).await;
+        let _ = tokio::io::copy(&mut from_sender, &mut to_owner).await;
+        let _ = to_owner.shutdown().await;
     };
-    forward.handle_reply(reply, route_state)
+    let copy_response = async {
+        let _ = tokio::io::copy(&mut from_owner, &mut to_sender).await;
+        let _ = to_sender.shutdown().await;
+    };
+    tokio::select! {
+        _ = futures::future::join(copy_request, copy_response) => {}
+        () = stop_signal => {}
+    }
 }
 
 /// Copies both bodies of a call until the response ends or the caller disconnects.
