@@ -7,6 +7,7 @@ use std::fs;
 use std::io::{self, Read, Seek, Write};
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::Ordering;
 
 use anyhow::{Context, Result, ensure};
 use sha2::{Digest, Sha256};
@@ -23,7 +24,7 @@ pub(crate) fn main() -> Result<()> {
     let digest: String = Sha256::digest(component).iter().map(|byte| format!("{byte:02x}")).collect();
     let entry = Path::new(CACHE_PATH).join(digest);
     if !entry.exists() {
-        world().disturbed.set(true);
+        world().disturbed.store(true, Ordering::Relaxed);
         unsimulated(|| compile(&input, &entry))?;
     }
     io::stdout().write_all(&fs::read(entry)?)?;

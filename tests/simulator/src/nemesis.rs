@@ -236,8 +236,9 @@ impl Nemesis {
                 let status = cluster.node_mut(node).wait_for_exit(EXIT_TIMEOUT)?;
                 ensure!(
                     self.may_exit.contains(&node) && status.code().is_some(),
-                    "node-{} has stopped: {status}",
-                    node + 1
+                    "node-{} has stopped ({status}): {}",
+                    node + 1,
+                    cluster.node(node).log_tail().lines().last().unwrap_or_default()
                 );
             }
         }
@@ -248,7 +249,10 @@ impl Nemesis {
     fn check_no_damage_reported(&self, cluster: &Cluster) -> Result<()> {
         for node in (0..cluster.size()).filter(|node| Some(*node) != self.damaged_node) {
             let log = fs::read_to_string(cluster.node(node).log_path())?;
-            let is_damage = |line: &&str| line.contains("damaged") || line.contains("corrupt");
+            // A crash between the renames of the two manifests leaves one of them outdated.
+            let is_damage = |line: &&str| {
+                (line.contains("damaged") || line.contains("corrupt")) && !line.contains("outdated")
+            };
             if let Some(line) = log.lines().filter(|line| line.contains("shardloom_store")).find(is_damage) {
                 bail!("node-{} has lost synced data from an intact disk: {line}", node + 1);
             }

@@ -67,7 +67,10 @@ impl Probe {
             Err(error) => return Ok(Some(format!("{error:#}"))),
         };
         let problem: Value = reply.json()?;
-        let is_transient = problem["retryable"] == true || problem["executed"] == "unknown";
+        // A streamed call that meets a moving shard is rolled back, and `retryable` is then always false.
+        let is_transient = problem["retryable"] == true
+            || problem["code"] == "resharding"
+            || problem["executed"] == "unknown";
         ensure!(is_transient, "node-{} rejects a valid call for good: {problem}", self.node + 1);
         Ok(Some(reply.text()))
     }

@@ -1,5 +1,6 @@
 //! The first process in a sandbox. It runs one scenario, and prints the report.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
@@ -25,10 +26,10 @@ pub(crate) fn main() -> Result<()> {
     let report = Report {
         violation: result.err().map(|error| format!("{error:#}")),
         simulated_seconds: world().now.get() / SECOND,
-        switches: world().switches.get(),
+        switches: world().switches.load(Ordering::Relaxed),
         hashes: hashes.map(|(name, hash)| (name.to_owned(), hash.get())).into(),
         faults: nemesis.counts,
-        disturbed: world().disturbed.get(),
+        disturbed: world().disturbed.load(Ordering::Relaxed),
     };
     println!("{}", serde_json::to_string(&report)?);
     Ok(())

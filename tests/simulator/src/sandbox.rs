@@ -82,7 +82,7 @@ impl Sandbox {
         command.arg(RUN_ARGUMENT).envs(plan.options.log.iter().map(|filter| ("SHARDLOOM_LOG", filter)));
         command.envs(plan.options.mutation.iter().map(|mutation| ("SHARDLOOM_BREAK", name(mutation))));
         let mut child = command.stdin(input).stdout(output.try_clone()?).stderr(log.try_clone()?).spawn()?;
-        let exit = until("the run", RUN_TIMEOUT, || child.try_wait()?.context("a thread may be spinning"));
+        let exit = until("the run", RUN_TIMEOUT, || child.try_wait()?.context("the scenario does not end"));
         child.kill()?;
         child.wait()?;
         let report = exit

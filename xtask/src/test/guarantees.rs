@@ -20,6 +20,9 @@ pub(super) const TESTS: &[&str] = &[
     // A bad version's writes can be undone, and a dry run changes nothing.
     "sql_runtime::history::bad_version_is_repaired_or_rewound",
     "sql_runtime::tenants::dry_run_names_the_failures_and_rollout_completes",
+    // The guarantees hold in the simulator, and every ready node serves despite a broken link.
+    "each_scenario_passes",
+    "broken_link_is_survived_and_replays",
     // A rolling upgrade fails no call and loses no state.
     "upgrades::rolling_upgrade_fails_no_call",
     "upgrades::stored_state::survives_rolling_upgrade",

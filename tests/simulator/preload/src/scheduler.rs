@@ -19,6 +19,8 @@ const PREEMPT_ONE_IN: u64 = 8;
 const POLL_ONE_IN: u64 = 4;
 /// The longest real time until the exit of the running process is noticed.
 const EXIT_POLL_MS: c_int = 2;
+/// The real time after which a turn counts as stuck. Turns take less than a second, except to compile a guest.
+const TURN_MS_MAX: c_int = 60_000;
 
 thread_local! {
     /// The slot of a simulated thread while it runs its program's code.
@@ -183,8 +185,16 @@ pub(crate) fn remove_process(process: pid_t) {
 /// Passes the turn on whenever a process exits during its turn. Runs on a thread that is not simulated.
 pub(crate) fn watch_exits() -> ! {
     let running_process = || world().running_process.load(Ordering::SeqCst);
+    let (mut last_switch, mut turn_ms) = (0, 0);
     loop {
         let process = running_process();
+        let switch = world().switches.load(Ordering::Relaxed);
+        turn_ms = if switch == last_switch { turn_ms + EXIT_POLL_MS } else { 0 };
+        last_switch = switch;
+        if turn_ms > TURN_MS_MAX && !world().disturbed.load(Ordering::Relaxed) {
+            eprintln!("process {process} spins, or blocks in a call that is not simulated");
+            std::process::exit(1);
+        }
         if system::has_exited(process, EXIT_POLL_MS) && running_process() == process {
             remove_process(process);
             give_turn(choose());
@@ -211,7 +221,7 @@ fn choose() -> usize {
     loop {
         let choice = (runnable().count() as u64).checked_sub(1).map(|last| world.random.up_to(last));
         if let Some((slot, _)) = choice.and_then(|choice| runnable().nth(choice as usize)) {
-            world.switches.update(|count| count + 1);
+            world.switches.fetch_add(1, Ordering::Relaxed);
             world.hashes.schedule.add(world.now.get() ^ (slot as u64).reverse_bits());
             return slot;
         }

@@ -5,7 +5,7 @@
 
 use std::cell::Cell;
 use std::ptr;
-use std::sync::atomic::{AtomicI32, AtomicPtr, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI32, AtomicPtr, AtomicU32, AtomicU64, Ordering};
 
 use libc::{c_int, pid_t};
 
@@ -46,11 +46,11 @@ pub struct World {
     pub links: [[Link; MACHINES_MAX]; MACHINES_MAX],
     pub timing: Cell<Timing>,
     pub hashes: Hashes,
-    pub switches: Cell<u64>,
+    pub switches: AtomicU64,
     /// Syncs that do nothing, to test that the scenarios notice.
     pub ignored_syncs: Cell<SyncTarget>,
     /// Set if a process was started outside the simulation, which changes later process IDs.
-    pub disturbed: Cell<bool>,
+    pub disturbed: AtomicBool,
     effects: [Cell<u64>; Effect::COUNT],
     /// Decides the schedule and the faults.
     pub(crate) random: Generator,

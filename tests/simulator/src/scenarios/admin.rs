@@ -191,7 +191,7 @@ impl AdminLoad {
 
     fn command(&self, arguments: &[&str], interrupt: Option<&mut Random>) -> Result<()> {
         let (mut cli, text) = (self.cli.clone(), arguments.join(" "));
-        cli.servers.rotate_left(world().switches.get() as usize % self.cli.servers.len());
+        cli.servers.rotate_left(world().switches.load(Ordering::Relaxed) as usize % self.cli.servers.len());
         log("operator", &format!("{text} --server {}", cli.servers[0]));
         let mut child = cli.command(arguments)?.stdout(Stdio::null()).stderr(Stdio::piped()).spawn()?;
         if let Some(random) = interrupt {

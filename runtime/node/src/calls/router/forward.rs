@@ -14,6 +14,7 @@ use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::call::{Call, CallReply, Executed, GuestRequest};
 use shardloom_protocol::peer::PeerReply;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
+use shardloom_sharding::protocol::timing::Time;
 use shardloom_sharding::requests::attempts::{PeerClock, StartLimit};
 use shardloom_transport::{PeerOptions, TrafficClass};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -22,7 +23,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use self::streams::forward_stream;
 use super::peer_clocks::UPDATE_AGE;
 use super::relays::{PeerPath, Relays};
-use super::{CallRouter, RouteState, RouteStep, ShardOwner, deadline_exceeded};
+use super::{CallRouter, REJECTED_RETRY_DELAY, RouteState, RouteStep, ShardOwner, deadline_exceeded};
 use crate::calls::outcome::{CallLocation, CallResponse, to_wire};
 use crate::calls::request::{Attempt, CallKind, CallRequest};
 use crate::cluster::ClusterClient;
@@ -163,6 +164,27 @@ impl<'a> ForwardAttempt<'a> {
             biased;
             reply = send_future => self.handle_reply(reply, route_state),
             () = owner_changed(self.cluster, self.owner) => RouteStep::RetryInDoubt,
+        }
+    }
+
+    /// Prevents this attempt from starting, for a call that cannot be repeated. Its caller would otherwise wait
+    /// until the deadline (rule 44). The owner gets a retry that has already expired, which leaves only a fence.
+    async fn cancel(&self, workload: &Workload, route_state: &mut RouteState) {
+        let Some(mut limit) = self.limit else { return };
+        limit.retries += 1;
+        limit.deadline.time = Time(0);
+        let (retry, node) = (ForwardAttempt { limit: Some(limit), ..*self }, self.owner.node);
+        // Encoding fails once the deadline has passed.
+        while let Ok(request) = retry.encode(workload, route_state) {
+            let reply = self
+                .relays
+                .request(self.cluster, node, TrafficClass::Requests, request, route_state.call.deadline)
+                .await;
+            // Only the owner's own reply has a clock reading.
+            if reply.is_ok_and(|reply| matches!(PeerReply::decode_with_clock(&reply), Ok((Some(_), _)))) {
+                return route_state.attempts.replied(node);
+            }
+            sleep(REJECTED_RETRY_DELAY).await;
         }
     }
 

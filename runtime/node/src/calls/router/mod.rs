@@ -512,7 +512,8 @@ impl RouteState {
                 Problem::new(Code::Resharding, message).executed(Executed::RolledBack)
             }
             Attempt::Repeated => {
-                let message = "the shard moved before the response started, and a streamed call is not repeated: its writes may have been committed";
+                let message = "the shard moved or its owner became unreachable before the response started, \
+                    and a streamed call is not repeated: its writes may have been committed";
                 Problem::new(Code::OwnerLost, message)
             }
         })

@@ -1,6 +1,6 @@
-//! Reads, writes and syncs, which depend on the kind of descriptor.
+//! Reads, writes, locks and syncs, which depend on the kind of descriptor.
 
-use std::slice;
+use std::{io, slice};
 
 use libc::{c_int, c_void, iovec};
 
@@ -10,7 +10,7 @@ use super::polling::wait_if_blocking;
 use super::statistics;
 use crate::scheduler::unsimulated;
 use crate::system::{LOG_FD, check, status};
-use crate::world::{MICROSECOND, SECOND, world};
+use crate::world::{MICROSECOND, MILLISECOND, SECOND, world};
 
 hooks! {
     fn read(turn, fd: c_int, buffer: *mut c_void, length: usize) -> isize {
@@ -67,6 +67,17 @@ hooks! {
             file.prepare_truncation(length as u64)?;
         }
         check(libc::ftruncate64(fd, length))
+    }
+
+    fn flock(turn, fd: c_int, operation: c_int) -> c_int {
+        loop {
+            match check(libc::flock(fd, operation | libc::LOCK_NB)) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock && operation & libc::LOCK_NB == 0 => {
+                    turn.sleep(MILLISECOND);
+                }
+                result => return result,
+            }
+        }
     }
 
     fn fsync(turn, fd: c_int) -> c_int {

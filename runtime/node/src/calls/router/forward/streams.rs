@@ -85,9 +85,18 @@ pub(super) async fn forward_stream(
             Err(_) => Err(PeerRequestError::Unknown("the deadline passed".into())),
         }
     };
+    let attempt = async {
+        let reply = relays.on_link(next, deadline, reply).await;
+        let is_unanswered = reply.is_err();
+        let step = forward.handle_reply(reply, route_state);
+        if is_unanswered {
+            forward.cancel(workload, route_state).await;
+        }
+        step
+    };
     tokio::select! {
         biased;
-        reply = relays.on_link(next, deadline, reply) => forward.handle_reply(reply, route_state),
+        step = attempt => step,
         () = owner_changed(cluster, owner) => RouteStep::RetryInDoubt,
     }
 }

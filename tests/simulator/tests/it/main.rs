@@ -1,0 +1,87 @@
+//! Short sweeps of the binary under test. `cargo xtask release-check` runs long ones.
+
+use std::process::Command;
+
+use shardloom_harness::{artefacts, capability};
+
+/// Returns whether the sweep has passed, and its output. Returns `None` if this machine cannot run it.
+fn sweep(arguments: &str) -> Option<(bool, String)> {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_simulator"));
+    command.args(["--jobs=1", "--binary"]).arg(artefacts::binary().expect("the binary builds"));
+    let output = command.args(arguments.split(' ')).output().expect("the simulator starts");
+    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+    if text.contains("this machine cannot run the simulator") {
+        capability::skip(text);
+        return None;
+    }
+    Some((output.status.success(), text))
+}
+
+fn assert_passes(arguments: &str) {
+    if let Some((has_passed, text)) = sweep(arguments) {
+        assert!(has_passed, "{text}");
+    }
+}
+
+/// Checks that a sweep fails, and that its replay command gives the same violation.
+fn assert_finds(mutation: &str, arguments: &str) {
+    let Some((has_passed, text)) = sweep(&format!("--mutation={mutation} {arguments}")) else { return };
+    assert!(!has_passed, "{text}");
+    let field = |name| text.lines().find_map(|line| line.strip_prefix(name)).expect(&text);
+    let (options, _) = field("Replay:    cargo xtask simulator ").split_once(" --binary").expect(&text);
+    let (_, replay) = sweep(options).expect("the simulator has just run");
+    assert!(replay.contains(field("Violation:")), "{text}\n{replay}");
+    // The failure must be due to the mutation.
+    assert_passes(&options.replace(&format!(" --mutation {mutation}"), ""));
+}
+
+#[test]
+fn each_scenario_passes() {
+    assert_passes("--seeds=7 --seconds=8");
+}
+
+#[test]
+fn broken_link_is_survived_and_replays() {
+    assert_passes("--seeds=2 --seconds=15 --scenario=liveness --fault=cut,one-way-cut --twice");
+}
+
+#[test]
+fn new_cluster_survives_blackouts() {
+    assert_passes("--seeds=6 --seconds=5 --scenario=calls,bootstrap --fault=blackout");
+}
+
+#[test]
+fn edit_keeps_its_restore_point_despite_a_lost_reply() {
+    assert_passes("--seeds=6 --scenario=sql --fault=one-way-cut");
+}
+
+mod mutations {
+    use super::assert_finds;
+
+    #[test]
+    fn missing_epoch_check_is_found() {
+        assert_finds("epoch-check", "--scenario=calls --fault=partition,pause");
+    }
+
+    #[test]
+    fn reply_before_commit_is_found() {
+        assert_finds("early-reply", "--scenario=calls --fault=partition,blackout");
+    }
+
+    #[test]
+    fn acknowledgement_before_append_is_found() {
+        assert_finds("early-ack", "--scenario=calls --fault=slow-sync,hung-sync,blackout");
+    }
+
+    #[test]
+    fn timer_that_fires_again_is_found() {
+        assert_finds("timer-refire", "--scenario=messages --fault=kill,terminate");
+    }
+
+    #[test]
+    fn missing_syncs_are_found() {
+        for mutation in ["log-sync", "table-sync", "manifest-sync", "directory-sync"] {
+            assert_finds(mutation, "--scenario=calls --fault=blackout");
+        }
+    }
+}
