@@ -12,6 +12,8 @@ pub struct Simulation {
     /// The pause between a client's operations. Computation takes no simulated time, so nothing else would
     /// limit the load.
     pub think_time: Duration,
+    /// The timeout of calls to shared objects through faulty nodes.
+    pub call_timeout: Duration,
 }
 
 impl Simulation {

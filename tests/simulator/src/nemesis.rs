@@ -10,7 +10,7 @@ use shardloom_api::nodes::NodeState;
 use shardloom_harness::cluster::{EXIT_TIMEOUT, READY_TIMEOUT};
 use shardloom_harness::random::Random;
 use shardloom_harness::{Cluster, disk_filler};
-use shardloom_preload::world::{Effect, MILLISECOND, SECOND};
+use shardloom_preload::world::{MILLISECOND, SECOND};
 use shardloom_preload::{log, world};
 
 use crate::faults::{disks, links, sleep_up_to};
@@ -24,6 +24,8 @@ const KINDS_PER_RUN: usize = 5;
 const FAULT_DURATION_MAX: Duration = Duration::from_secs(8);
 /// The longest time without faults.
 const CALM_DURATION_MAX: Duration = Duration::from_secs(4);
+/// The longest time between the restarts of two nodes. A majority elects a leader and recovers within it.
+const RESTART_DELAY_MAX: Duration = Duration::from_secs(5);
 /// After the last fault, all nodes must be ready and all shards replicated within this time.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(30);
 const RECOVERY_POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -81,8 +83,7 @@ impl Nemesis {
     /// Starts a fault, and returns the node at its center.
     pub(crate) fn inject(&mut self, cluster: &mut Cluster, kind: FaultKind) -> Result<usize> {
         self.reap(cluster)?;
-        let mut nodes = self.members(cluster);
-        nodes.sort_by_cached_key(|_| self.random.next_u64());
+        let mut nodes = self.shuffled_members(cluster);
         if matches!(kind, FaultKind::BadSector | FaultKind::FlippedBit) {
             nodes = vec![*self.damaged_node.get_or_insert(nodes[0])];
         }
@@ -133,10 +134,17 @@ impl Nemesis {
                 machine.syncs_fail.set(true);
             }
             FaultKind::PowerCut | FaultKind::Blackout => {
-                if random.percent(40) {
-                    disks::pause_between_syncs(victim, random);
+                let victims = if kind == FaultKind::Blackout { nodes } else { &nodes[..1] };
+                match random.below(3) {
+                    0 => disks::pause_between_syncs(victim, random),
+                    1 => disks::accumulate_unsynced(victims, random),
+                    _ => {}
                 }
-                for node in if kind == FaultKind::Blackout { nodes } else { &nodes[..1] } {
+                for node in victims {
+                    // Undoing a removal takes space.
+                    if self.full_disks.remove(node) {
+                        disks::free_space(cluster.node(*node))?;
+                    }
                     disks::cut_power(cluster.node_mut(*node), random)?;
                 }
             }
@@ -176,11 +184,8 @@ impl Nemesis {
         log(FAULT_SOURCE, "all healed");
         self.reap(cluster)?;
         links::heal();
-        for node in mem::take(&mut self.full_disks).into_iter().map(|node| cluster.node(node)) {
-            if node.log_tail().contains("full") {
-                world().count(Effect::DiskReportedFull);
-            }
-            disk_filler::free(&node.data_directory())?;
+        for node in mem::take(&mut self.full_disks) {
+            disks::free_space(cluster.node(node))?;
         }
         for index in self.members(cluster) {
             let (node, machine) = (cluster.node_mut(index), &world().machines[index]);
@@ -195,7 +200,13 @@ impl Nemesis {
                 node.resume()?;
             }
         }
-        self.restart_stopped(cluster)?;
+        // The first majority may have to recover without the node that knows the most.
+        for node in self.shuffled_members(cluster) {
+            if !cluster.node(node).is_started() {
+                sleep_up_to(&mut self.random, RESTART_DELAY_MAX);
+                cluster.restart(node)?;
+            }
+        }
         self.count_effects();
         Ok(())
     }
@@ -249,11 +260,7 @@ impl Nemesis {
     fn check_no_damage_reported(&self, cluster: &Cluster) -> Result<()> {
         for node in (0..cluster.size()).filter(|node| Some(*node) != self.damaged_node) {
             let log = fs::read_to_string(cluster.node(node).log_path())?;
-            // A crash between the renames of the two manifests leaves one of them outdated.
-            let is_damage = |line: &&str| {
-                (line.contains("damaged") || line.contains("corrupt")) && !line.contains("outdated")
-            };
-            if let Some(line) = log.lines().filter(|line| line.contains("shardloom_store")).find(is_damage) {
+            if let Some(line) = log.lines().find(|line| disks::reports_own_damage(line)) {
                 bail!("node-{} has lost synced data from an intact disk: {line}", node + 1);
             }
         }
@@ -270,6 +277,12 @@ impl Nemesis {
         for kind in [FaultKind::BadSector, FaultKind::FlippedBit] {
             self.counts.entry(kind).and_modify(|count| count.effects = world().effects(kind.effect()));
         }
+    }
+
+    fn shuffled_members(&mut self, cluster: &Cluster) -> Vec<usize> {
+        let mut nodes = self.members(cluster);
+        nodes.sort_by_cached_key(|_| self.random.next_u64());
+        nodes
     }
 
     fn members(&self, cluster: &Cluster) -> Vec<usize> {

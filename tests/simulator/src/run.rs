@@ -46,7 +46,8 @@ fn configure(plan: &Plan) {
         cpu_wait_percent: *random.pick(&[0, 0, 50]),
     };
     let think_time = Duration::from_millis(*random.pick(&[100, 200, 400]));
-    log("setup", &format!("{timing:?}, think time {think_time:?}"));
+    let call_timeout = Duration::from_millis(*random.pick(&[300, 1_000, 3_000, 10_000]));
+    log("setup", &format!("{timing:?}, think time {think_time:?}, call timeout {call_timeout:?}"));
     world().timing.set(timing);
     world().ignored_syncs.set(match plan.options.mutation {
         Some(Mutation::LogSync) => SyncTarget::Log,
@@ -56,5 +57,5 @@ fn configure(plan: &Plan) {
         // The node itself implements the other mutations.
         _ => SyncTarget::Nothing,
     });
-    Simulation { send_signal, think_time }.enable();
+    Simulation { send_signal, think_time, call_timeout }.enable();
 }

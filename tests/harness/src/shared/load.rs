@@ -21,7 +21,7 @@ use crate::history::{AppendList, Counter, History, Operation, Register};
 use crate::history::{append_list, counter, register};
 use crate::http::{HttpClient, Reply};
 use crate::random::Random;
-use crate::simulation;
+use crate::simulation::{self, Simulation};
 
 /// The maximum number of clients. Each adds pending operations, which make the linearizability search more
 /// expensive.
@@ -245,13 +245,15 @@ impl<'a> SharedClient<'a> {
         let retries = S::WORKLOAD == Counter::WORKLOAD && !S::is_read(call);
         let idempotency =
             retries.then(|| format!("{}-{}-{}", self.shared.load.name, self.number, self.sequence));
+        let faulty_timeout =
+            Simulation::current().map_or(FAULTY_TIMEOUT, |simulation| simulation.call_timeout);
         let attempt = Attempt {
             workload: S::WORKLOAD,
             key,
             method,
             body: &body,
             idempotency_key: idempotency.as_deref(),
-            timeout: if self.must_answer { HEALTHY_TIMEOUT } else { FAULTY_TIMEOUT },
+            timeout: if self.must_answer { HEALTHY_TIMEOUT } else { faulty_timeout },
         };
         let started = Instant::now();
         let mut outcome = CallOutcome::NotExecuted;

@@ -1,4 +1,4 @@
-//! Power cuts and damaged sectors.
+//! Power cuts, full disks and damaged sectors.
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt};
@@ -8,12 +8,13 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use shardloom_harness::process::NodeProcess;
 use shardloom_harness::random::Random;
-use shardloom_harness::until;
+use shardloom_harness::{disk_filler, until};
 use shardloom_preload::journal::Journal;
 use shardloom_preload::random::Generator;
 use shardloom_preload::world::{Effect, SECTOR_BYTES, Sector};
 use shardloom_preload::{log, world};
 
+use super::sleep_up_to;
 use crate::plan::FaultKind;
 
 /// The directories whose files are damaged. The state engine has the most kinds of file.
@@ -22,6 +23,8 @@ const DIRECTORIES: [&str; 7] = ["state", "state", "state", "wal", "raft.db", "go
 const DAMAGED_BYTES_MAX: usize = 1 << 20;
 /// A flush of the state engine has about this many syncs.
 const FLUSH_SYNCS: usize = 6;
+/// Each client makes several calls in this time.
+const ACCUMULATION_MAX: Duration = Duration::from_secs(1);
 /// A node with writes flushes within this time.
 const FLUSH_INTERVAL: Duration = Duration::from_secs(11);
 
@@ -35,6 +38,14 @@ pub(crate) fn pause_between_syncs(node: usize, random: &mut Random) {
         Ok(())
     });
     countdown.take();
+}
+
+/// Delays the syncs of these nodes for a moment, so that a power cut has more to lose.
+pub(crate) fn accumulate_unsynced(nodes: &[usize], random: &mut Random) {
+    let set_hanging = |hangs| nodes.iter().for_each(|node| world().machines[*node].syncs_hang.set(hangs));
+    set_hanging(true);
+    sleep_up_to(random, ACCUMULATION_MAX);
+    set_hanging(false);
 }
 
 /// Kills a node, discards a part of its unsynced changes, and restarts its monotonic clock.
@@ -51,6 +62,23 @@ pub(crate) fn cut_power(node: &mut NodeProcess, random: &mut Random) -> Result<(
         log("disk", &format!("node-{} loses {loss}", node.index + 1));
     }
     Ok(())
+}
+
+/// Ends a full disk.
+pub(crate) fn free_space(node: &NodeProcess) -> Result<()> {
+    if node.log_tail().contains(" full") {
+        world().count(Effect::DiskReportedFull);
+    }
+    disk_filler::free(&node.data_directory())
+}
+
+/// Returns whether a line of a node's log says that its disk has lost data.
+pub(crate) fn reports_own_damage(line: &str) -> bool {
+    let has_any = |parts: &[&str]| parts.iter().any(|part| line.contains(part));
+    has_any(&["shardloom_store", "shardloom_cluster::shards::state", "shardloom_cluster::start"])
+   && has_any(&["damaged", "corrupt", "lost its logs", "missing entries"])
+   // A crash between the renames of the two manifests leaves one of them outdated.
+   && !line.contains("outdated")
 }
 
 /// Makes a sector that holds data unreadable, or flips one of its bits. Returns its location.

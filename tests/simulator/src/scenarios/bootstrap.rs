@@ -11,7 +11,7 @@ use shardloom_preload::journal::Journal;
 use shardloom_preload::log;
 
 use crate::faults::{disks, sleep_up_to};
-use crate::plan::Plan;
+use crate::plan::{FaultKind, Plan, name};
 use crate::report::FAULT_SOURCE;
 
 const MACHINES: [usize; 3] = [0, 1, 2];
@@ -22,12 +22,13 @@ const FORMATION_TIME: Duration = Duration::from_secs(4);
 const DISCOVERY_TIME: Duration = Duration::from_secs(10);
 
 pub(super) fn run(plan: &Plan, random: &mut Random) -> Result<()> {
+    let kind = *random.pick(&[FaultKind::Kill, FaultKind::PowerCut, FaultKind::PowerCut]);
     let mut machines = Machines::new(MACHINES.len(), 2)?;
     MACHINES.into_iter().try_for_each(|index| machines.start(index))?;
     for _ in 0..random.below(4) {
         sleep_up_to(random, FORMATION_TIME);
         let index = *random.pick(&MACHINES);
-        cut_power(&mut machines, index, random)?;
+        crash(kind, &mut machines, index, random)?;
         sleep_up_to(random, FORMATION_TIME);
         machines.start(index)?;
     }
@@ -38,7 +39,7 @@ pub(super) fn run(plan: &Plan, random: &mut Random) -> Result<()> {
         let victims = Vec::from_iter(MACHINES.into_iter().filter(|_| random.percent(60)));
         let wipes = !victims.contains(&survivor);
         for &index in &victims {
-            cut_power(&mut machines, index, random)?;
+            crash(kind, &mut machines, index, random)?;
             if wipes {
                 log(FAULT_SOURCE, &format!("node-{} loses its disk", index + 1));
                 let data = machines.nodes[index].data_directory();
@@ -61,7 +62,9 @@ pub(super) fn run(plan: &Plan, random: &mut Random) -> Result<()> {
     Ok(())
 }
 
-fn cut_power(machines: &mut Machines, index: usize, random: &mut Random) -> Result<()> {
-    log(FAULT_SOURCE, &format!("power-cut at node-{}", index + 1));
-    disks::cut_power(&mut machines.nodes[index], random)
+fn crash(kind: FaultKind, machines: &mut Machines, index: usize, random: &mut Random) -> Result<()> {
+    log(FAULT_SOURCE, &format!("{} at node-{}", name(&kind), index + 1));
+    let node = &mut machines.nodes[index];
+    node.check_alive()?;
+    if kind == FaultKind::Kill { node.kill() } else { disks::cut_power(node, random) }
 }
