@@ -1,7 +1,7 @@
 //! Runs in place of a node's compiler process, because compiling takes longer than a whole run.
 //!
-//! The real compiler's output for each component is cached. `runtime/host/src/compile_child.rs` has the format
-//! of its input.
+//! The real compiler's output for each component is cached. `runtime/host/src/compile_child.rs` has the
+//! format of its input.
 
 use std::fs;
 use std::io::{self, Read, Seek, Write};

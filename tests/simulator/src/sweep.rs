@@ -29,7 +29,8 @@ pub(crate) struct Sweep {
     #[arg(long, conflicts_with_all = ["seeds", "first_seed"])]
     seed: Option<u32>,
     /// The number of seeds to run.
-    #[arg(long, value_name = "COUNT", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "COUNT", default_value_t = 100)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     seeds: u32,
     /// The seed with which the sweep starts.
     #[arg(long, value_name = "SEED", default_value_t = 0)]

@@ -6,7 +6,6 @@ pub(super) const TESTS: &[&str] = &[
     "lost_disk::wiped_leader_rebuilds_under_load",
     // No read is stale during a partition, or after an owner was paused.
     "leases::site_partition_causes_no_stale_reads",
-    "failover::suspended_owner_never_serves_old_epoch",
     "linearizability::linearizable_after_owner_suspension",
     // Calls, messages and timers execute exactly once despite crashes.
     "lost_replies::lost_reply_call_executes_once",

@@ -42,6 +42,7 @@ use self::workload_locks::WorkloadLocks;
 use crate::admission::Admission;
 use crate::calls::load_reports::LoadReporter;
 use crate::calls::router::CallRouter;
+use crate::calls::router::relays;
 use crate::cluster::ClusterClient;
 use crate::cluster::clock_skew::ClockSkewMonitor;
 use crate::cluster::peers::{RpcError, decode_reply};
@@ -174,7 +175,8 @@ impl NodeServer {
         deadline: tokio::time::Instant,
     ) -> Result<R::Reply, RpcError> {
         let body = request.into_request().encode()?;
-        decode_reply::<R>(&self.router.relays.request(&self.cluster, node, class, body, deadline).await?)
+        let reply = self.router.relays.request(&self.cluster, node, class, body, deadline).await?;
+        decode_reply::<R>(&reply).map_err(relays::restore_error)
     }
 
     /// Marks the node as not ready, and asks clients to go elsewhere in every reply. The node keeps serving,

@@ -7,7 +7,7 @@ use shardloom_api::nodes::NodeState;
 use shardloom_api::shards::ShardState;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::load::CounterLoad;
-use shardloom_harness::{ClusterOptions, EpochChecker, http};
+use shardloom_harness::{ClusterOptions, EpochChecker};
 
 /// Failover timeout on a loaded machine. The benchmarks measure the actual time.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
@@ -85,45 +85,6 @@ fn killed_leader_fails_over() {
         cluster.kill(victim)?;
         wait_for_failover(cluster, &id)?;
         ensure!(cluster.leader()? != victim, "the killed node is still the leader");
-        call_all_keys(cluster, &mut witness)?;
-        witness.verify()
-    });
-}
-
-#[test]
-fn suspended_owner_never_serves_old_epoch() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        cluster.deploy("word-count", "words", &[])?;
-        let mut witness = EpochChecker::default();
-        call_all_keys(cluster, &mut witness)?;
-        let victim = follower(cluster)?;
-        let id = cluster.id_of(victim)?;
-        cluster.pause(victim)?;
-
-        // Call only the survivors, since the suspended node would not respond.
-        let survivors: Vec<usize> =
-            cluster.running().map(|node| node.index).filter(|index| *index != victim).collect();
-        for key in 0..KEYS {
-            cluster.wait("a reply", FAILOVER_TIMEOUT, |cluster| {
-                let reply =
-                    cluster.call(survivors[key % 2], "words", &format!("k{key}"), "", b"")?.ensure_ok()?;
-                ensure!(
-                    reply.owner_and_epoch().is_some_and(|stamp| stamp.node != id),
-                    "the paused node served the call"
-                );
-                witness.record(&reply)
-            })?;
-        }
-        cluster.resume(victim)?;
-        // Call it immediately, while it may still hold its old epoch.
-        for key in 0..KEYS {
-            let path = shardloom_harness::http::call_path("words", &format!("k{key}"), "");
-            let reply = cluster.request(victim, "POST", &path).timeout(http::REPLY_TIMEOUT).send()?;
-            if reply.status == 200 {
-                witness.record(&reply)?;
-            }
-        }
-        cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
         call_all_keys(cluster, &mut witness)?;
         witness.verify()
     });

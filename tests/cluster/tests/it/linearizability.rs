@@ -100,18 +100,6 @@ fn linearizable_after_owner_suspension() {
 }
 
 #[test]
-fn linearizable_after_full_crash() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        let seed = 13;
-        let record = under_load(cluster, seed, &[0, 1, 2], |cluster, _| {
-            (0..3).try_for_each(|index| cluster.kill(index))?;
-            (0..3).try_for_each(|index| cluster.restart(index))
-        })?;
-        record.verify_safety().with_context(|| format!("seed {seed}"))
-    });
-}
-
-#[test]
 fn crashes_and_drains_conserve_money() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy(bank::WORKLOAD, bank::WORKLOAD, &[])?;

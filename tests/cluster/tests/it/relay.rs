@@ -57,6 +57,16 @@ fn check_link(ends: [usize; 2], ready_min: usize) {
                 Ok(())
             })?;
             println!("all keys were written {:?} after the cut", cut_at.elapsed());
+            // Commands that need a shard's owner work through each node too.
+            for url in cluster.urls().iter().filter(|_| ready_min == cluster.size()) {
+                let directory = tempfile::tempdir_in(cluster.directory())?;
+                cluster.cli(&["backup", &directory.path().to_string_lossy(), "--server", url])?;
+                cluster.deploy(
+                    "counter",
+                    "w",
+                    &["--server", url, &format!("--config=at={cut_at:?}{url}")],
+                )?;
+            }
             ensure!(network.heal()? > 0, "no packet was dropped");
         }
         Ok(())

@@ -19,7 +19,8 @@ const PREEMPT_ONE_IN: u64 = 8;
 const POLL_ONE_IN: u64 = 4;
 /// The longest real time until the exit of the running process is noticed.
 const EXIT_POLL_MS: c_int = 2;
-/// The real time after which a turn counts as stuck. Turns take less than a second, except to compile a guest.
+/// The real time after which a turn counts as stuck. Turns take less than a second, except to compile a
+/// guest.
 const TURN_MS_MAX: c_int = 60_000;
 
 thread_local! {

@@ -1,5 +1,5 @@
-//! Three machines run one command line with `--expect 2`. They crash while they form a cluster, and later lose
-//! their disks.
+//! Three machines run one command line with `--expect 2`. They crash while they form a cluster, and later
+//! lose their disks.
 
 use std::time::{Duration, Instant};
 use std::{fs, thread};

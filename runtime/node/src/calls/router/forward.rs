@@ -167,8 +167,9 @@ impl<'a> ForwardAttempt<'a> {
         }
     }
 
-    /// Prevents this attempt from starting, for a call that cannot be repeated. Its caller would otherwise wait
-    /// until the deadline (rule 44). The owner gets a retry that has already expired, which leaves only a fence.
+    /// Prevents this attempt from starting, for a call that cannot be repeated. Its caller would otherwise
+    /// wait until the deadline (rule 44). The owner gets a retry that has already expired, which leaves only
+    /// a fence.
     async fn cancel(&self, workload: &Workload, route_state: &mut RouteState) {
         let Some(mut limit) = self.limit else { return };
         limit.retries += 1;

@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep};
 
 use super::peer_clocks::PeerClocks;
 use crate::cluster::ClusterClient;
-use crate::cluster::peers::{PeerRequestError, decode_reply};
+use crate::cluster::peers::{PeerRequestError, RpcError, decode_reply};
 
 /// The interval between probes, and the time after which an unanswered one is repeated through a relay.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -230,4 +230,16 @@ pub async fn relay(
         Err(PeerRequestError::Unknown(_)) => CallReply::InDoubt { epoch: Epoch(0) },
     };
     PeerReply::Call(reply).encode().unwrap_or_default()
+}
+
+/// A relay reports its failure like an owner of a call. For any other request, this restores the error that a
+/// direct request would have had, so that the sender retries in the same cases.
+pub fn restore_error(error: RpcError) -> RpcError {
+    let RpcError::Unexpected(reply) = &error else { return error };
+    let reason = "the node is unreachable, also through a relay".to_owned();
+    match **reply {
+        PeerReply::Call(CallReply::Moved { .. }) => PeerRequestError::NotSent(reason).into(),
+        PeerReply::Call(CallReply::InDoubt { .. }) => PeerRequestError::Unknown(reason).into(),
+        _ => error,
+    }
 }
