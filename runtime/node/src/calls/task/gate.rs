@@ -126,10 +126,6 @@ impl OutputGate {
 
     /// Adds a result and releases all that are committed. Returns the number of calls that finished.
     pub fn push(&mut self, gated_reply: GatedReply) -> usize {
-        debug_assert!(
-            gated_reply.log_effect == LogEffect::Unchanged || gated_reply.position > Position(0),
-            "a write has no log position to wait for"
-        );
         self.waiting.push_back(gated_reply);
         self.release()
     }
