@@ -136,10 +136,19 @@ proptest! {
             };
             let node = cluster.members[member].replica.node;
             let held_before = cluster.map.replica_count(node);
+            let loads_before = cluster.loads();
             cluster.set_status(member, status);
             let copies = cluster.settle_counting_copies();
             let needed = held_before.max(cluster.map.replica_count(node)) as usize;
-            prop_assert!(copies <= needed * 3 / 2, "{copies} copies for {needed} replicas after {event:?}");
+            // A join lowers every share. More nodes can then exceed the threshold than the new one can
+            // relieve, so nodes below their share take the rest.
+            let earlier_members = if status == MemberStatus::Live { member } else { 0 };
+            let loads = loads_before.into_iter().zip(cluster.loads()).take(earlier_members);
+            let rebalanced: u64 = loads.map(|((_, before), (_, after))| after.saturating_sub(before)).sum();
+            prop_assert!(
+                copies <= needed * 3 / 2 + rebalanced as usize,
+                "{copies} copies for {needed} replicas after {event:?}"
+            );
             cluster.members.retain(|member| member.status == MemberStatus::Live);
             assert_few_sets(&cluster);
             assert_balanced(&cluster);
