@@ -3,7 +3,7 @@
 //! All processes map one [`World`]. Only one of their threads runs at a time, and a seeded generator picks
 //! the next whenever it would block. `docs/design/simulator.md` describes the model and its limits.
 //!
-//! - [`world`]: the shared memory, including the settings of all faults.
+//! - [`mod@world`]: the shared memory, including the settings of all faults.
 //! - `scheduler`: passes the turn between threads, and advances the clock.
 //! - `network`: the datagrams in flight.
 //! - [`journal`]: unsynced changes to files and directories, which a power cut may undo.
