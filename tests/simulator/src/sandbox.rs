@@ -75,7 +75,9 @@ impl Sandbox {
         let mut cpus = CpuSet::new();
         cpus.set(cpu);
         sched_setaffinity(None, &cpus)?;
-        let (mut input, output, log) = (tempfile::tempfile()?, tempfile::tempfile()?, tempfile::tempfile()?);
+        let mut input = tempfile::tempfile()?;
+        let output = tempfile::tempfile()?;
+        let log = tempfile::tempfile()?;
         serde_json::to_writer(&input, &(self, plan))?;
         input.rewind()?;
         let mut command = isolated(&std::env::current_exe()?);

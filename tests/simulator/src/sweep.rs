@@ -119,7 +119,9 @@ impl Sweep {
 
     fn print_run(&self, plan: &Plan, report: &Report, log: &str) -> Result<()> {
         let verdict = if report.violation.is_some() { "FAILED" } else { "passed" };
-        let (seed, scenario, seconds) = (plan.seed, name(&plan.scenario), report.simulated_seconds);
+        let seed = plan.seed;
+        let scenario = name(&plan.scenario);
+        let seconds = report.simulated_seconds;
         println!(
             "seed {seed:<5} {verdict}  {scenario:10} {seconds:3} s {:7} switches  {}",
             report.switches,

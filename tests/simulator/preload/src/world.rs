@@ -58,7 +58,7 @@ pub struct World {
     pub(crate) entropy: Generator,
     /// The process whose thread has the turn.
     pub(crate) running_process: AtomicI32,
-    /// The process and kernel ID of a thread that has given up its last turn, but may not have exited yet.
+    /// The process and kernel ID of a thread that has ended its last turn, but may not have exited yet.
     pub(crate) exiting_thread: Cell<(pid_t, pid_t)>,
     pub(crate) threads_used: Cell<usize>,
     pub(crate) threads: [Thread; THREADS_MAX],

@@ -28,7 +28,7 @@ const CALL_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE_MAX: Duration = Duration::from_secs(6);
 /// The longest time until a command is interrupted. Most commands finish within it.
 const INTERRUPT_MAX: Duration = Duration::from_millis(500);
-/// How long the last request of a failed command can still take effect: three faults, and an election.
+/// The longest delay of a failed command's last request: three faults, and an election.
 const LATE_EFFECT: u64 = 30 * SECOND;
 
 /// The shared state of the operators and the client.

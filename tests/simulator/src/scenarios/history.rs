@@ -49,7 +49,9 @@ pub(super) fn check_during<T>(
 }
 
 fn write_until(cli: &CommandLine, stop: &AtomicBool) -> Result<Vec<RestorePoint>> {
-    let (http, mut rows, mut points) = (HttpClient::new(), 0, Vec::new());
+    let http = HttpClient::new();
+    let mut rows = 0;
+    let mut points = Vec::new();
     for node in cli.servers.iter().cycle().take_while(|_| !stop.load(Ordering::Relaxed)) {
         thread::sleep(WRITE_INTERVAL);
         let attempt = Attempt {
