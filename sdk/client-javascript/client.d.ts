@@ -83,7 +83,12 @@ export type Params = Record<string, string | null | undefined> | [string, string
 /** The standard `WebSocket` constructor, or that of the `ws` package. */
 export type WebSocketConstructor = new (url: string, ...rest: any[]) => any;
 
+/** Selects the calls that go directly to their key's owner. With "safe", only calls that can be retried do. */
+export type Routing = "safe" | "all" | "off";
+
 export interface ClientOptions {
+  /** Default: "safe". In every mode, the client contacts only the URLs that it was given. */
+  routing?: Routing | undefined;
   /** Maximum number of attempts per call or query. Default: 8. */
   triesMax?: number;
   /** Sent with every request that has no `authorization` header. */
@@ -175,7 +180,7 @@ export class Socket implements AsyncIterableIterator<SocketUpdate> {
   [Symbol.asyncIterator](): this;
 }
 
-/** Calls through several nodes: it stays with one while that answers. */
+/** Sends a call to its key's owner if possible, and otherwise to the current node, which changes when it fails. */
 export class Client {
   constructor(servers: string | readonly string[], options?: ClientOptions);
   /** Returns a proxy for one object of a class. It sends nothing until a method is called. */

@@ -12,7 +12,9 @@ import { forQuery, fromNetworkError, fromResponse, retryAfter, toError } from ".
 import { Feed } from "./feed.js";
 import { watchNode } from "./liveness.js";
 import { objectProxy } from "./object.js";
+import { OwnerWatch } from "./owner-watch.js";
 import { sleep } from "./reconnect.js";
+import { FALLBACK_MS_MIN, Router } from "./routing.js";
 import { Socket } from "./socket.js";
 import { TokenSource, TokenTimeout, tokenFailure, withToken } from "./token.js";
 import { callTarget, componentTarget, nodeOrigin } from "./urls.js";
@@ -75,20 +77,24 @@ export class Reply {
   }
 }
 
-/** Calls through several nodes: it stays with one while that answers. */
+/** Sends a call to its key's owner if possible, and otherwise to the current node, which changes when it fails. */
 export class Client {
   #nodes;
   #triesMax;
   #token;
   #WebSocket;
+  #router;
+  #ownerWatches;
   #current = 0;
 
-  constructor(servers, { triesMax = 8, token, WebSocket } = {}) {
+  constructor(servers, { triesMax = 8, token, WebSocket, routing = "safe" } = {}) {
     this.#nodes = (typeof servers === "string" ? [servers] : [...servers]).map(nodeOrigin);
     if (this.#nodes.length === 0) throw new TypeError("at least one node URL is required");
     this.#triesMax = triesMax;
     this.#token = token;
     this.#WebSocket = WebSocket;
+    this.#router = new Router(this.#nodes, routing);
+    this.#ownerWatches = this.#nodes.map((node) => new OwnerWatch(node));
   }
 
   object(workload, key, options = {}) {
@@ -104,12 +110,12 @@ export class Client {
     const sent = new Headers(headers);
     if (idempotencyKey !== undefined) sent.set("idempotency-key", idempotencyKey);
     const request = { method: "POST", body, headers: sent, signal };
-    return this.#send(callTarget(workload, key, method), request, timeout, idempotencyKey);
+    return this.#send({ workload, key: String(key), method }, request, timeout, idempotencyKey);
   }
 
   async ask(workload, key, method = "", { timeout = TIMEOUT_MS, headers = {}, signal } = {}) {
     const request = { method: "GET", headers: new Headers(headers), cache: "no-store", signal };
-    return this.#send(callTarget(workload, key, method), request, timeout);
+    return this.#send({ workload, key: String(key), method }, request, timeout);
   }
 
   follow(workload, key, method = "", options = {}) {
@@ -134,11 +140,15 @@ export class Client {
   }
 
   /** Without a timeout, the node applies the workload's timeout to each attempt. */
-  async #send(target, request, timeout, idempotencyKey) {
+  async #send({ workload, key, method }, request, timeout, idempotencyKey) {
+    const target = callTarget(workload, key, method);
     const { signal } = request;
     const hasTimeout = timeout !== undefined;
     const deadline = performance.now() + Math.min(timeout ?? WORKLOAD_TIMEOUT_MS_MAX, TIMER_MS_MAX);
     let retryDeadline = hasTimeout ? deadline : performance.now() + TIMEOUT_MS;
+    const isRepeatable = request.method === "GET" || idempotencyKey !== undefined;
+    const canFallBack = isRepeatable && this.#triesMax > 1 && (!hasTimeout || timeout >= FALLBACK_MS_MIN);
+    let untried = this.#nodes.length;
     let doubt = false;
     let refusals = 0;
     const tokens = new TokenSource(this.#token, request.headers);
@@ -152,14 +162,27 @@ export class Client {
         signal?.throwIfAborted();
         throw doubt || error instanceof TokenTimeout ? toError(tokenFailure(error), doubt, tries) : error;
       }
-      const at = this.#current;
+      const owner = tries === 1 ? this.#router.owner(workload, key, canFallBack) : undefined;
+      const at = owner ?? this.#current;
+      // A direct attempt bypasses the current node. If it fails, the failover starts from the current node.
+      const isDirect = at !== this.#current;
+      if (!isDirect) untried--;
       const authorized = { ...request, headers: withToken(request.headers, token) };
+      let watch;
+      if (isDirect && canFallBack) watch = this.#ownerWatches[at].watch();
       // Abandoning a hung node helps only if the call can be repeated on a node that has not been tried.
-      const watch = idempotencyKey !== undefined && tries < this.#nodes.length ? watchNode(this.#nodes[at]) : undefined;
+      if (!isDirect && idempotencyKey !== undefined && untried > 0) watch = watchNode(this.#nodes[at]);
       const attempt = exchange(this.#nodes[at] + target, authorized, { deadline, hasTimeout, hung: watch?.signal });
       const { reply, error: met, waitMin } = await attempt.finally(watch?.stop);
-      if (reply) return new Reply(reply.body, reply.headers, tries);
+      if (reply) {
+        const result = new Reply(reply.body, reply.headers, tries);
+        this.#router.recordReply(workload, key, result);
+        return result;
+      }
+      // A caller that always aborts early would otherwise never leave a hung owner.
+      if (signal?.aborted) this.#router.forgetOwner(workload, key);
       signal?.throwIfAborted();
+      this.#router.recordFailure(at, met.status);
       // A long call can lose its connection or its owner at any time, and then needs time for its retries.
       const wasCutOff = met.executed === "unknown" && met.code !== "deadline-exceeded";
       if (!hasTimeout && wasCutOff) retryDeadline = Math.min(performance.now() + TIMEOUT_MS, deadline);
@@ -171,14 +194,15 @@ export class Client {
       const mayHelp = error.status === 401 ? tokens.rejected() : error.executed === "unknown";
       const again = error.retryable || (isSafe && mayHelp);
       if (!again || (!hasTimeout && error.code === "deadline-exceeded")) throw toError(error, doubt, tries);
-      this.#current = (at + 1) % this.#nodes.length;
-      refusals = error.code === "unreachable" ? refusals + 1 : 0;
+      if (!isDirect) this.#current = (at + 1) % this.#nodes.length;
+      refusals = !isDirect && error.code === "unreachable" ? refusals + 1 : 0;
       const left = retryDeadline - performance.now();
       let wait = Math.random() * Math.min(BACKOFF_MS * 2 ** tries, BACKOFF_MS_MAX, Math.max(left, 0));
       // What the node asks for is heeded if there is time for it.
       if (waitMin < left) wait = Math.max(wait, waitMin);
       // Another node may take the call at once; only after a whole round there is something to wait for.
       if (refusals > 0 && refusals < this.#nodes.length) wait = 0;
+      if (isDirect && error.status === undefined) wait = 0;
       if (tries === this.#triesMax || wait >= left - TRY_MS_MIN) throw toError(error, doubt, tries);
       await sleep(wait, signal ?? new AbortController().signal);
     }

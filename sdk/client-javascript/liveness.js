@@ -13,16 +13,7 @@ export function watchNode(origin) {
   let timer = setTimeout(probe, PROBE_MS);
 
   async function probe() {
-    const timeout = AbortSignal.timeout(PROBE_MS);
-    try {
-      // Any response will do, so the page does not need permission to read it.
-      const signal = AbortSignal.any([timeout, stopped.signal]);
-      const response = await fetch(`${origin}/healthz`, { mode: "no-cors", cache: "no-store", signal });
-      await response.body?.cancel();
-    } catch {
-      // A node that is shutting down refuses new connections, but still finishes its calls.
-      if (timeout.aborted) return hung.abort(new Error("the node stopped responding"));
-    }
+    if (await hangs(origin, PROBE_MS, stopped.signal)) return hung.abort(new Error("the node stopped responding"));
     if (!stopped.signal.aborted) timer = setTimeout(probe, PROBE_MS);
   }
 
@@ -33,4 +24,24 @@ export function watchNode(origin) {
       stopped.abort();
     },
   };
+}
+
+/**
+ * Probes a node once, and returns whether the probe timed out.
+ * @param {string} origin
+ * @param {number} timeoutMs
+ * @param {AbortSignal} [stopped]
+ */
+export async function hangs(origin, timeoutMs, stopped) {
+  const timeout = AbortSignal.timeout(timeoutMs);
+  try {
+    // Any response will do, so the page does not need permission to read it.
+    const signal = stopped ? AbortSignal.any([timeout, stopped]) : timeout;
+    const response = await fetch(`${origin}/healthz`, { mode: "no-cors", cache: "no-store", signal });
+    await response.body?.cancel();
+    return false;
+  } catch {
+    // A node that is shutting down refuses new connections, but still finishes its calls.
+    return timeout.aborted;
+  }
 }

@@ -46,7 +46,9 @@ from shardloom_errors import (
 from shardloom_feed import Feed, NoFeed, Source, Stop, Update
 from shardloom_liveness import watch_node
 from shardloom_object import EventUpdate, ObjectStub, StateUpdate, Subscription, Target, subscribe, with_options
+from shardloom_owner_watch import PROBE_TIMEOUT_S, OwnerWatch
 from shardloom_reconnect import TemporaryError, authorized, node_offset, rejection
+from shardloom_routing import FALLBACK_S_MIN, Router, Routing
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
 from shardloom_socket_state import SocketUpdate
 from shardloom_token import Token, TokenSource, token_error
@@ -67,6 +69,7 @@ __all__ = [
     "Params",
     "Refused",
     "Reply",
+    "Routing",
     "Socket",
     "SocketUpdate",
     "StateUpdate",
@@ -141,7 +144,7 @@ class Reply:
 
 
 class Client:
-    """Calls through several nodes: it stays with one while that answers. Threads may share it."""
+    """Sends a call to its key's owner if possible, and otherwise to the current node. Threads may share it."""
 
     def __init__(
         self,
@@ -150,12 +153,14 @@ class Client:
         tries_max: int = 8,
         ssl_context: ssl.SSLContext | None = None,
         token: Token | None = None,
+        routing: Routing = "safe",
     ) -> None:
         urls = [servers] if isinstance(servers, str) else list(servers)
         if not urls:
             raise ValueError("at least one node URL is required")
         self._nodes = [_Node(url, ssl_context) for url in urls]
         self._current = 0
+        self._router = Router(urls, routing)
         self._tries_max = tries_max
         self._token = token
 
@@ -178,7 +183,8 @@ class Client:
         if idempotency_key is not None:
             sent["idempotency-key"] = idempotency_key
         content = body.encode() if isinstance(body, str) else body
-        return self._send(_Request("POST", _target(workload, key, method), sent, content), timeout, idempotency_key)
+        request = _Request("POST", _target(workload, key, method), sent, content)
+        return self._send(workload, key, request, timeout, idempotency_key)
 
     def ask(
         self,
@@ -190,7 +196,7 @@ class Client:
         timeout: float = TIMEOUT_S,
     ) -> Reply:
         """Asks a question. It writes nothing, so it is sent again where its answer is lost, and is never in doubt."""
-        return self._send(_Request("GET", _target(workload, key, method), headers or {}), timeout, None)
+        return self._send(workload, key, _Request("GET", _target(workload, key, method), headers or {}), timeout, None)
 
     def follow(
         self,
@@ -301,10 +307,14 @@ class Client:
 
         return Feed(Source(read, ended, unfit), after, on_break)
 
-    def _send(self, request: _Request, timeout: float | None, idempotency_key: str | None) -> Reply:
+    def _send(
+        self, workload: str, key: str, request: _Request, timeout: float | None, idempotency_key: str | None
+    ) -> Reply:
         has_timeout = timeout is not None
         deadline = time.monotonic() + (WORKLOAD_TIMEOUT_S_MAX if timeout is None else timeout)
         retry_deadline = deadline if has_timeout else time.monotonic() + TIMEOUT_S
+        is_repeatable = request.verb == "GET" or idempotency_key is not None
+        can_fall_back = is_repeatable and self._tries_max > 1 and (timeout is None or timeout >= FALLBACK_S_MIN)
         doubt = False
         refusals = 0
         tokens, needs_token = TokenSource(self._token, request.headers), True
@@ -316,11 +326,17 @@ class Client:
                 if doubt:
                     raise typed(token_error(cause, tries), doubt, tries) from cause
                 raise
-            at = self._current
-            outcome = self._nodes[at].exchange(request, deadline, has_timeout, tries)
+            current = self._current
+            owner = self._router.owner(workload, key, can_fall_back) if tries == 1 else None
+            at = current if owner is None else owner
+            # A direct attempt bypasses the current node. If it fails, the failover starts from the current node.
+            is_direct = at != current
+            outcome = self._nodes[at].exchange(request, deadline, has_timeout, tries, is_direct and can_fall_back)
             if isinstance(outcome, Reply):
+                self._router.record_reply(workload, key, outcome.shard, outcome.headers.get("shardloom-node-http", ""))
                 return outcome
             error, wait_min = outcome
+            self._router.record_failure(at, error.status)
             has_expired = not has_timeout and error.code == "deadline-exceeded"
             # A long call can lose its connection or its owner at any time, and then needs time for its retries.
             if not has_timeout and error.executed == "unknown":
@@ -335,14 +351,15 @@ class Client:
             again = error.retryable or (is_safe and may_help)
             if not again or has_expired:
                 break
-            self._current = (at + 1) % len(self._nodes)
-            refusals = refusals + 1 if error.code == "unreachable" else 0
+            if not is_direct:
+                self._current = (at + 1) % len(self._nodes)
+                refusals = refusals + 1 if error.code == "unreachable" else 0
             left = retry_deadline - time.monotonic()
             wait = random.uniform(0, min(BACKOFF_S * 2**tries, BACKOFF_S_MAX, max(left, 0)))
             # What the node asks for is heeded if there is time for it.
             wait = max(wait, wait_min) if wait_min < left else wait
             # Another node may take the call at once; only after a whole round there is something to wait for.
-            if 0 < refusals < len(self._nodes):
+            if 0 < refusals < len(self._nodes) or (is_direct and error.status is None):
                 wait = 0.0
             if tries == self._tries_max or wait >= left - TRY_S_MIN:
                 break
@@ -440,14 +457,15 @@ class _Node:
         self.origin = f"{parts.scheme}://{parts.netloc}"
         self.context = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
         self._idle: deque[http.client.HTTPConnection] = deque()
+        self._owner_watch = OwnerWatch(self._open)
 
     def exchange(
-        self, request: _Request, deadline: float, has_timeout: bool, tries: int
+        self, request: _Request, deadline: float, has_timeout: bool, tries: int, fail_fast: bool
     ) -> Reply | tuple[CallError, float]:
         """Tries once: a reply, or an error and the seconds that the node wants to be left alone."""
         left = deadline - time.monotonic()
         try:
-            connection = self._connect(left)
+            connection = self._connect(min(left, PROBE_TIMEOUT_S) if fail_fast else left)
         except OSError as error:
             # Nothing was sent, so another try is safe.
             return _unanswered("unreachable", f"{self.url}: {error}", "no"), 0.0
@@ -456,7 +474,7 @@ class _Node:
         try:
             connection.sock.settimeout(max(left, 0.001))
             headers = {**request.headers, "shardloom-timeout-ms": str(node_ms)} if has_timeout else request.headers
-            with contextlib.nullcontext() if has_timeout else watch_node(self._open, connection.sock):
+            with self._watch(connection.sock, has_timeout, fail_fast):
                 connection.request(request.verb, request.target, request.body, headers)
                 response = connection.getresponse()
                 content = response.read()
@@ -471,6 +489,11 @@ class _Node:
         if response.status == 200:
             return Reply(content, received, tries)
         return from_response(self.url, response.status, received, content), retry_after(received)
+
+    def _watch(self, call: socket.socket, has_timeout: bool, fail_fast: bool) -> contextlib.AbstractContextManager[None]:
+        if fail_fast:
+            return self._owner_watch.watch(call)
+        return contextlib.nullcontext() if has_timeout else watch_node(self._open, call)
 
     def stream(self, request: _Request, silence: float, stop: Stop, tries: int) -> Generator[bytes, None, None]:
         """One connection of a feed, as `Source.read` describes it."""

@@ -22,7 +22,7 @@ def watch_node(connect: Connect, call: socket.socket) -> Iterator[None]:
 
     def watch() -> None:
         while not is_done.wait(PROBE_S):
-            if _hangs(connect):
+            if hangs(connect, PROBE_S):
                 # After the block, the socket may belong to another call.
                 with lock, suppress(OSError):
                     if not is_done.is_set():
@@ -38,9 +38,10 @@ def watch_node(connect: Connect, call: socket.socket) -> Iterator[None]:
             is_done.set()
 
 
-def _hangs(connect: Connect) -> bool:
+def hangs(connect: Connect, timeout: float) -> bool:
+    """Probes a node once, and returns whether the probe timed out."""
     try:
-        with closing(connect(PROBE_S)) as probe:
+        with closing(connect(timeout)) as probe:
             probe.request("GET", "/healthz")
             probe.getresponse().close()
     except (OSError, http.client.HTTPException) as error:

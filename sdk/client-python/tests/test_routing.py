@@ -1,0 +1,132 @@
+"""Routing against a cluster of three nodes, and the router's caches."""
+
+import itertools
+import signal
+import unittest
+from contextlib import ExitStack
+from http.client import HTTPConnection
+from unittest.mock import patch
+from uuid import uuid4
+
+from cluster import GUESTS, Cluster, until
+from shardloom_client import Client
+from shardloom_key_placement import KEY_LENGTH_MAX, KEYS_MAX, WORKLOADS_MAX, Placement
+from shardloom_routing import Router
+
+
+def keys(prefix):
+    """Returns keys of every length that the hash treats differently."""
+    return [str(prefix) + ("abcdéfghij" * 5)[:length] for length in range(50)]
+
+
+def add(client, key, workload="words"):
+    return client.call(workload, key, "add", idempotency_key=str(uuid4()), timeout=60)
+
+
+def owner_of(reply):
+    return f"http://{reply.headers['shardloom-node-http']}"
+
+
+def key_on(client, url):
+    """Returns a key of the node, with a total of 1."""
+
+    def try_key():
+        key = str(uuid4())
+        return owner_of(add(client, key)) == url and key
+
+    return until(try_key)
+
+
+class ClusterRouting(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        resources = ExitStack()
+        cls.addClassCleanup(resources.close)
+        cls.cluster = Cluster(resources)
+        cls.urls = cls.cluster.urls
+        deploy = ["deploy", GUESTS / "word-count.wasm", "--callers", "token"]
+        cls.cluster.command(*deploy, "--name", "words")
+        cls.cluster.command(*deploy, "--name", "tenants", "--shard-function", GUESTS / "by-tenant.wasm")
+        cls.token = cls.cluster.command("token", "create", "--role", "caller", "--name", "app")["token"]
+        real_request = HTTPConnection.request
+
+        def request(connection, verb, *arguments):
+            if verb == "POST":
+                cls.receiver = f"http://{connection.host}:{connection.port}"
+            real_request(connection, verb, *arguments)
+
+        resources.enter_context(patch.object(HTTPConnection, "request", request))
+
+    def client(self, urls=None, **options):
+        client = Client(urls or self.urls, token=self.token, **options)
+        self.addCleanup(client.close)
+        return client
+
+    def count_forwards(self, client, keys, workload="words"):
+        return sum(owner_of(add(client, key, workload)) != self.receiver for key in keys)
+
+    def test_new_keys_go_to_their_owners(self):
+        client = self.client()
+        key_on(client, self.urls[1])
+        rounds = itertools.count()
+        until(lambda: self.count_forwards(client, keys(next(rounds))) == 0)
+
+    def test_known_keys_of_custom_shard_function_go_to_their_owners(self):
+        client = self.client()
+        tenants = [f"{tenant}:ada" for tenant in keys("t")]
+        until(lambda: self.count_forwards(client, tenants, "tenants") == 0)
+
+    def test_call_without_idempotency_key_is_routed_only_on_request(self):
+        for options, node in [({}, 0), ({"routing": "off"}, 0), ({"routing": "all"}, 1)]:
+            client = self.client(**options)
+            client.call("words", key_on(client, self.urls[1]))
+            self.assertEqual(self.receiver, self.urls[node])
+
+    def test_unlisted_owner_is_not_contacted(self):
+        client = self.client([self.urls[0], self.urls[2]])
+        add(client, key_on(client, self.urls[1]))
+        self.assertEqual(self.receiver, self.urls[0])
+
+    # Tests run in alphabetical order. This one is last, because it kills a node.
+    def test_unresponsive_owner_falls_back_and_executes_once(self):
+        clients = [self.client(), self.client()]
+        owned = [key_on(client, self.urls[2]) for client in clients]
+        for client, key, fault in zip(clients, owned, [signal.SIGSTOP, signal.SIGKILL], strict=True):
+            self.cluster.processes[2].send_signal(fault)
+            reply = add(client, key)
+            self.assertEqual(reply.text, "2")
+            self.assertGreater(reply.tries, 1)
+            self.assertEqual(self.count_forwards(client, [key]), 0)
+
+
+class Caches(unittest.TestCase):
+    def test_latest_reply_selects_among_configured_nodes_that_have_not_failed(self):
+        router = Router(["https://a.test", "http://[::1]:7080"], "safe")
+
+        def owner_after(address):
+            router.record_reply("w", "k", 7, address)
+            return router.owner("w", "k", True)
+
+        self.assertEqual(owner_after("A.test:443"), 0)
+        self.assertIsNone(owner_after("a.test:80"))
+        router.record_failure(1, 409)
+        self.assertEqual(owner_after("[::1]:7080"), 1)
+        router.record_failure(1, None)
+        self.assertIsNone(router.owner("w", "k", True))
+        self.assertIsNone(owner_after("[::1]:7080"))
+
+    def test_placement_is_bounded(self):
+        placement = Placement()
+        for key in range(2 * KEYS_MAX):
+            placement.observe("w", str(key), 7)
+        self.assertIsNone(placement.shard("w", "100"))
+
+        long = "k" * (KEY_LENGTH_MAX + 1)
+        placement.observe("w", long, 7)
+        self.assertIsNone(placement.shard("w", long))
+
+        placement.observe("w", "k", 7)
+        self.assertEqual(placement.shard("w", "k"), 7)
+        for workload in range(WORKLOADS_MAX):
+            placement.observe(str(workload), "k", 7)
+        self.assertIsNone(placement.shard("w", "k"))
