@@ -122,6 +122,8 @@ fn isolated(program: &Path) -> Command {
         ("PATH", "/usr/sbin:/usr/bin:/sbin:/bin"),
         ("HOME", ROOT_PATH),
         ("TMPDIR", ROOT_PATH),
+        // With a virtual clock, nodes would return and refault their free memory all the time.
+        ("MIMALLOC_PURGE_DELAY", "-1"),
         ("SHARDLOOM_BIN", BINARY_PATH),
         ("SHARDLOOM_GUESTS", GUESTS_PATH),
     ]);

@@ -5,7 +5,7 @@ use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Instant;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use clap::{Parser, ValueEnum};
 use parking_lot::Mutex;
 use rustix::thread::{CpuSet, sched_getaffinity};
@@ -15,6 +15,7 @@ use shardloom_harness::clients::run_clients;
 use crate::plan::{FaultKind, Plan, RunOptions, Scenario, name};
 use crate::report::{FAULT_SOURCE, FaultCounts, Report};
 use crate::sandbox::Sandbox;
+use crate::scenarios;
 
 /// The lines of the merged log that a failure prints. The whole log is saved.
 const LOG_LINES: usize = 40;
@@ -63,7 +64,9 @@ struct Totals {
 }
 
 impl Sweep {
-    pub(crate) fn run(self) -> Result<()> {
+    pub(crate) fn run(mut self) -> Result<()> {
+        let expects_all_kinds = self.scenarios.is_empty() && self.options.faults.is_empty();
+        self.select_scenarios()?;
         Sandbox::probe().context(
             "this machine cannot run the simulator, which needs util-linux, and root or user namespaces",
         )?;
@@ -73,7 +76,8 @@ impl Sweep {
         let cpus = Vec::from_iter((0..CpuSet::MAX_CPU).filter(|cpu| allowed_cpus.is_set(*cpu)));
         let (first, count) = self.seed.map_or((self.first_seed, self.seeds), |seed| (seed, 1));
         let seeds = Mutex::new((u64::from(first)..).take(count as usize));
-        let (totals, started) = (Mutex::new(Totals::default()), Instant::now());
+        let totals = Mutex::new(Totals::default());
+        let started = Instant::now();
         let next_seed =
             || seeds.lock().next().filter(|_| self.keep_going || totals.lock().failed_seeds.is_empty());
         let jobs = self.jobs.map_or(cpus.len(), usize::from).min(count as usize);
@@ -91,12 +95,32 @@ impl Sweep {
         let totals = totals.into_inner();
         totals.print(started);
         ensure!(totals.failed_seeds.is_empty(), "failed seeds: {:?}", totals.failed_seeds);
-        totals.check_effects(self.scenarios.is_empty() && self.options.faults.is_empty())
+        totals.check_effects(expects_all_kinds)
+    }
+
+    /// Ensures that no run passes without the requested faults.
+    fn select_scenarios(&mut self) -> Result<()> {
+        let unsupported =
+            |scenario| self.options.faults.iter().find(|kind| !scenarios::injects(scenario, **kind));
+        if self.scenarios.is_empty() {
+            self.scenarios.extend(
+                Scenario::value_variants().iter().filter(|scenario| unsupported(**scenario).is_none()),
+            );
+        }
+        for scenario in &self.scenarios {
+            if let Some(kind) = unsupported(*scenario) {
+                bail!("the scenario {} does not support --fault {}", name(scenario), name(kind));
+            }
+        }
+        Ok(())
     }
 
     fn plan(&self, seed: u64) -> Plan {
-        let scenarios = if self.scenarios.is_empty() { Scenario::value_variants() } else { &self.scenarios };
-        Plan { seed, scenario: scenarios[seed as usize % scenarios.len()], options: self.options.clone() }
+        Plan {
+            seed,
+            scenario: self.scenarios[seed as usize % self.scenarios.len()],
+            options: self.options.clone(),
+        }
     }
 
     fn run_seed(&self, sandbox: &Sandbox, plan: &Plan, cpu: usize) -> Result<(Report, String)> {

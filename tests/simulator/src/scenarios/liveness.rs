@@ -19,7 +19,7 @@ use crate::probes::{self, FAILOVER_TIMEOUT, KEYS, Probe};
 use crate::report::FAULT_SOURCE;
 
 /// The faults of one node or one link.
-const KINDS: [FaultKind; 10] = [
+pub(super) const KINDS: [FaultKind; 10] = [
     FaultKind::Kill,
     FaultKind::Terminate,
     FaultKind::Pause,

@@ -43,6 +43,15 @@ pub(crate) fn run(plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
     }
 }
 
+/// Returns whether a scenario can inject this kind of fault.
+pub(crate) fn injects(scenario: Scenario, kind: FaultKind) -> bool {
+    match scenario {
+        Scenario::Calls | Scenario::Messages | Scenario::Sql | Scenario::Admin => true,
+        Scenario::Liveness => liveness::KINDS.contains(&kind),
+        Scenario::Procedures | Scenario::Bootstrap => false,
+    }
+}
+
 fn start_cluster(nemesis: &Nemesis, random: &mut Random) -> Result<Cluster> {
     let mut options = ClusterOptions::new(*random.pick(&[3, 3, 3, 3, 4, 5]))?;
     options.shards = *random.pick(&[3, 8, 16]);
