@@ -13,7 +13,7 @@ export function watchNode(origin) {
   let timer = setTimeout(probe, PROBE_MS);
 
   async function probe() {
-    if (await hangs(origin, PROBE_MS, stopped.signal)) return hung.abort(new Error("the node stopped responding"));
+    if ((await probeNode(origin, PROBE_MS, stopped.signal)) === "hung") return hung.abort(new Error("the node stopped responding"));
     if (!stopped.signal.aborted) timer = setTimeout(probe, PROBE_MS);
   }
 
@@ -27,21 +27,22 @@ export function watchNode(origin) {
 }
 
 /**
- * Probes a node once, and returns whether the probe timed out.
+ * Probes a node once, and returns its fault, if any.
  * @param {string} origin
  * @param {number} timeoutMs
  * @param {AbortSignal} [stopped]
+ * @returns {Promise<"hung" | "no-lease" | undefined>}
  */
-export async function hangs(origin, timeoutMs, stopped) {
+export async function probeNode(origin, timeoutMs, stopped) {
   const timeout = AbortSignal.timeout(timeoutMs);
   try {
     // Any response will do, so the page does not need permission to read it.
     const signal = stopped ? AbortSignal.any([timeout, stopped]) : timeout;
     const response = await fetch(`${origin}/healthz`, { mode: "no-cors", cache: "no-store", signal });
     await response.body?.cancel();
-    return false;
+    return response.headers.get("shardloom-lease") === "none" ? "no-lease" : undefined;
   } catch {
     // A node that is shutting down refuses new connections, but still finishes its calls.
-    return timeout.aborted;
+    return timeout.aborted ? "hung" : undefined;
   }
 }

@@ -1,6 +1,6 @@
-// Detects a hung owner about as fast as a forwarding node would. All direct calls to a node share its probes.
+// Detects a hung or partitioned owner about as fast as a forwarding node would. All direct calls to a node share its probes.
 
-import { hangs } from "./liveness.js";
+import { probeNode } from "./liveness.js";
 
 /** A probe is sent only if a call has waited for a whole interval, so fast calls cause none. */
 const INTERVAL_MS = 250;
@@ -18,7 +18,7 @@ export class OwnerWatch {
     this.#origin = origin;
   }
 
-  /** Watches a call until `stop` is called. `signal` is aborted if the node does not respond. */
+  /** Watches a call until `stop` is called. `signal` is aborted if the node cannot serve it. */
   watch() {
     const call = new AbortController();
     this.#calls.add(call);
@@ -32,8 +32,8 @@ export class OwnerWatch {
       const [oldest] = this.#calls;
       // The timer must not delay the exit of Node.js. Browsers have no `unref`.
       await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS).unref?.());
-      if (this.#calls.has(oldest) && (await hangs(this.#origin, PROBE_TIMEOUT_MS))) {
-        for (const call of this.#calls) call.abort(new Error("the node stopped responding"));
+      if (this.#calls.has(oldest) && (await probeNode(this.#origin, PROBE_TIMEOUT_MS))) {
+        for (const call of this.#calls) call.abort(new Error("the node stopped responding or lost its lease"));
       }
     }
     this.#isRunning = false;

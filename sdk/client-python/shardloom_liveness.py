@@ -7,6 +7,7 @@ import socket
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager, suppress
+from typing import Literal
 
 #: Seconds between probes, and the timeout of each. A hung node is detected within a call's default timeout.
 PROBE_S = 5.0
@@ -22,7 +23,7 @@ def watch_node(connect: Connect, call: socket.socket) -> Iterator[None]:
 
     def watch() -> None:
         while not is_done.wait(PROBE_S):
-            if hangs(connect, PROBE_S):
+            if probe_node(connect, PROBE_S) == "hung":
                 # After the block, the socket may belong to another call.
                 with lock, suppress(OSError):
                     if not is_done.is_set():
@@ -38,13 +39,13 @@ def watch_node(connect: Connect, call: socket.socket) -> Iterator[None]:
             is_done.set()
 
 
-def hangs(connect: Connect, timeout: float) -> bool:
-    """Probes a node once, and returns whether the probe timed out."""
+def probe_node(connect: Connect, timeout: float) -> Literal["hung", "no-lease"] | None:
+    """Probes a node once, and returns its fault, if any."""
     try:
         with closing(connect(timeout)) as probe:
             probe.request("GET", "/healthz")
-            probe.getresponse().close()
+            with probe.getresponse() as response:
+                return "no-lease" if response.getheader("shardloom-lease") == "none" else None
     except (OSError, http.client.HTTPException) as error:
         # A node that is shutting down refuses new connections, but still finishes its calls.
-        return isinstance(error, TimeoutError)
-    return False
+        return "hung" if isinstance(error, TimeoutError) else None

@@ -1,4 +1,4 @@
-"""Detects a hung owner about as fast as a forwarding node would."""
+"""Detects a hung or partitioned owner about as fast as a forwarding node would."""
 
 import socket
 import threading
@@ -6,7 +6,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-from shardloom_liveness import Connect, hangs
+from shardloom_liveness import Connect, probe_node
 
 #: A probe is sent only if a call has waited for a whole interval, so fast calls cause none.
 INTERVAL_S = 0.25
@@ -26,7 +26,7 @@ class OwnerWatch:
 
     @contextmanager
     def watch(self, call: socket.socket) -> Iterator[None]:
-        """Shuts down the call's socket if the node stops responding during the block."""
+        """Shuts down the call's socket if the node stops responding or loses its lease during the block."""
         with self._lock:
             # The thread does not survive a fork.
             if self._thread is None or not self._thread.is_alive():
@@ -47,7 +47,7 @@ class OwnerWatch:
                     self._thread = None
                     return
                 waited = time.monotonic() - min(self._calls.values())
-            if waited >= INTERVAL_S and hangs(self._connect, PROBE_TIMEOUT_S):
+            if waited >= INTERVAL_S and probe_node(self._connect, PROBE_TIMEOUT_S):
                 self._abort_calls()
 
     def _abort_calls(self) -> None:

@@ -102,4 +102,19 @@ describe("routing", { timeout: 180_000 }, () => {
       assert.equal(await countForwards(client, [owned[index]]), 0);
     }
   });
+
+  // The third node is dead by now, so stopping the first one cuts off the second.
+  it("leaves an owner that has lost its lease", async () => {
+    const client = new Client(urls, { token });
+    const key = await keyOn(client, urls[1]);
+    process.kill(cluster.pid(0), "SIGSTOP");
+    const reply = add(client, key);
+    try {
+      await until("a direct attempt", () => receiver === urls[1]);
+      await until("a fallback", () => receiver === urls[0]);
+    } finally {
+      process.kill(cluster.pid(0), "SIGCONT");
+    }
+    assert.equal((await reply).text(), "2");
+  });
 });

@@ -3,6 +3,7 @@
 import itertools
 import signal
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from http.client import HTTPConnection
 from unittest.mock import patch
@@ -97,6 +98,17 @@ class ClusterRouting(unittest.TestCase):
             self.assertEqual(reply.text, "2")
             self.assertGreater(reply.tries, 1)
             self.assertEqual(self.count_forwards(client, [key]), 0)
+
+        # Without its peers, the second node responds but loses its lease.
+        client = self.client()
+        key = key_on(client, self.urls[1])
+        self.cluster.processes[0].send_signal(signal.SIGSTOP)
+        with ThreadPoolExecutor() as pool:
+            pending = pool.submit(add, client, key)
+            until(lambda: self.receiver == self.urls[1])
+            until(lambda: self.receiver == self.urls[0])
+            self.cluster.processes[0].send_signal(signal.SIGCONT)
+            self.assertEqual(pending.result().text, "2")
 
 
 class Caches(unittest.TestCase):

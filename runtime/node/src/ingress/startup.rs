@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
-use super::admin_api::health::healthz;
+use super::admin_api::health::health_response;
 use super::calls::{CALL_PREFIX, grpc};
 use super::connection::{self, TlsMode};
 use super::serve::connection_limits;
@@ -48,7 +48,7 @@ pub(crate) async fn serve<L>(
     if shutdown.close.run_until_cancelled(sleep(STARTUP_GRACE)).await.is_some() {
         // Close each connection after its response, so that the client reconnects to the node's real server.
         shutdown.drain.cancel();
-        let healthz = get(healthz);
+        let healthz = get(|| async { health_response(false) });
         let routes =
             Router::new().route(HEALTHZ.path, healthz).fallback(move |request| handle(node, request));
         let limits = connection_limits(&config.limits, &config.timings, Gauge::default(), tls_mode);

@@ -15,9 +15,15 @@ use crate::objects::timers::warnings::count_rows;
 use crate::operate::status::state_limit;
 use crate::server::NodeServer;
 
-/// `GET /healthz`: succeeds as long as the process is running.
-pub async fn healthz() -> &'static str {
-    "ok\n"
+/// `GET /healthz`: succeeds as long as the process is running. A header lets clients leave a former owner that is
+/// cut off from its cluster.
+pub async fn healthz(State(server): State<Arc<NodeServer>>) -> Response {
+    health_response(server.cluster.view().lease_live)
+}
+
+pub(crate) fn health_response(has_lease: bool) -> Response {
+    let lease = if has_lease { "live" } else { "none" };
+    ([("shardloom-lease", lease)], "ok\n").into_response()
 }
 
 /// Length of the `User-Agent` prefix used to distinguish probes from the same IP address.
