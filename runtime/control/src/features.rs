@@ -110,8 +110,8 @@ pub const API_TUNNELS: FormatLevel = FormatLevel(11);
 pub const ADMIN_CALLS: FormatLevel = FormatLevel(11);
 /// Owners delay planned changes for long calls.
 pub const MOVE_WAITS: FormatLevel = FormatLevel(11);
-/// Handlers can send ephemeral frames to WebSockets.
-pub const EPHEMERAL_FRAMES: FormatLevel = FormatLevel(11);
+/// Handlers can import `ephemeral-frames` and `text`.
+pub const FRAME_AND_TEXT_IMPORTS: FormatLevel = FormatLevel(11);
 /// Owners record and read history, measure objects, and run an operator's migrations.
 pub const OBJECT_COMMANDS: FormatLevel = FormatLevel(11);
 /// A call can change more SQL pages than one log entry holds.

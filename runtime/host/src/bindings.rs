@@ -37,6 +37,10 @@ pub(crate) mod crypto {
     });
 }
 
+pub(crate) mod text {
+    wasmtime::component::bindgen!({ path: "../../wit", interfaces: "import shardloom:shard/text@0.1.0;" });
+}
+
 pub(crate) mod sql {
     wasmtime::component::bindgen!({
         path: "../../wit",

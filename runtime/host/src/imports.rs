@@ -10,6 +10,7 @@ use crate::bindings::shard_handler::shardloom::shard::{
 use crate::bindings::shard_handler::wasi::config::store as config;
 use crate::bindings::shard_handler::wasi::logging::logging;
 use crate::bindings::sql::shardloom::shard::sql;
+use crate::bindings::text::shardloom::shard::text;
 use crate::guest::Guest;
 use crate::keyvalue;
 use crate::spans;
@@ -43,6 +44,7 @@ pub(crate) fn link<'a>(
     transaction::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     sql::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    text::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     crypto::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     logging::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     config::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

@@ -82,6 +82,7 @@ mod sockets;
 mod spans;
 mod sql_import;
 mod streams;
+mod text;
 mod ticker;
 mod timers;
 mod transaction_slot;
@@ -119,6 +120,6 @@ pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};
 pub use world::{
-    World, imports_calendar, imports_ephemeral_frames, imports_erasure, imports_expiry, imports_feed,
-    imports_messages, imports_queries, imports_timers, level_10_import, missing_imports, outgoing_http,
+    World, imports_calendar, imports_erasure, imports_expiry, imports_feed, imports_messages,
+    imports_queries, imports_timers, level_10_import, level_11_import, missing_imports, outgoing_http,
 };

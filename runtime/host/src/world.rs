@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 24] = [
+const HANDLER_GRANTS: [&str; 25] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -32,6 +32,7 @@ const HANDLER_GRANTS: [&str; 24] = [
     BINARY_FEED,
     SOCKETS,
     EPHEMERAL_FRAMES,
+    TEXT,
     TRANSACTION,
     RANGES,
     SQL,
@@ -72,6 +73,7 @@ const FEED: &str = "shardloom:shard/feed@0.1.";
 const BINARY_FEED: &str = "shardloom:shard/binary-feed@0.1.";
 const SOCKETS: &str = "shardloom:shard/sockets@0.1.";
 const EPHEMERAL_FRAMES: &str = "shardloom:shard/ephemeral-frames@0.1.";
+const TEXT: &str = "shardloom:shard/text@0.1.";
 const TRANSACTION: &str = "shardloom:shard/transaction@0.1.";
 const RANGES: &str = "shardloom:shard/ranges@0.1.";
 const SQL: &str = "shardloom:shard/sql@0.1.";
@@ -213,9 +215,11 @@ pub fn level_10_import(world: World, imports: &[String]) -> Option<&String> {
         .find(|import| LEVEL_10_IMPORTS.iter().chain(http).any(|name| matches_pattern(name, import)))
 }
 
-/// Returns whether a component can send ephemeral frames.
-pub fn imports_ephemeral_frames(imports: &[String]) -> bool {
-    imports.iter().any(|import| matches_pattern(EPHEMERAL_FRAMES, import))
+/// Returns an import that nodes provide only since format level 11.
+pub fn level_11_import(imports: &[String]) -> Option<&String> {
+    imports
+        .iter()
+        .find(|import| [EPHEMERAL_FRAMES, TEXT].iter().any(|pattern| matches_pattern(pattern, import)))
 }
 
 /// Returns whether a component imports any part of WASI 0.3, which is asynchronous.

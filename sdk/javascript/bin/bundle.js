@@ -19,6 +19,7 @@ import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
 import { SCAN_MODULES, WITHOUT_RANGES, needsRanges } from "./range-scans.js";
 import { textFiles } from "./text-files.js";
+import { wasmFiles } from "./wasm-files.js";
 import { withoutDom } from "./without-dom.js";
 
 const HTTP = "wasi:http/types@0.3.0";
@@ -71,8 +72,11 @@ const withoutFeatures = standIns({ "src/class/features.js": featuresFor(""), ...
 /** Has the SDK do with `COMMON`: it needs no more of wasi:keyvalue than its first draft has. */
 const WITHIN_COMMON = [
   interfaces((name, importer) => (importer.startsWith(join(SDK, "src", sep)) ? name.replace("-draft2", "-draft") : name)),
-  standIns({ "src/mistake.js": 'export * from "./mistake-common.js";' }),
+  standIns({ "src/mistake.js": 'export * from "./mistake-common.js";', "src/host-text.js": "export const withHostText = (handler) => handler;" }),
 ];
+
+/** Any import of WASI 0.3 would deny a synchronous handler the node's faster engine. */
+const withoutWasi3 = (name) => (name === "wasi:random/random@0.3.0" ? "wasi:random/random@0.2.0" : name);
 
 /**
  * Looks at what a handler is made of. Gives `notes` for its author, and `bundle(entry)`, which bundles it behind a module of `src/entry`.
@@ -105,7 +109,7 @@ export async function survey(handler, minify) {
     const isDescription = entry === "described";
     const common = isHttp && (await bundleWith({ project, minify, plugins: [...WITHIN_COMMON, ...shared] }));
     const isCommon = common && common.imports.every((one) => COMMON.includes(one));
-    const built = isCommon ? common : await bundleWith({ project, minify: minify && !isDescription, plugins: [interfaces(), ...shared] });
+    const built = isCommon ? common : await bundleWith({ project, minify: minify && !isDescription, plugins: [interfaces(isAsync ? undefined : withoutWasi3), ...shared] });
     const { script, columnOf } = isAsync ? instrument(built.script) : built;
     return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(built.map), project, SDK, columnOf), imports: built.imports, exported, isAsync };
   }
@@ -144,7 +148,8 @@ function generated({ entry, globals, isAsync, isHttp }) {
     isAsync ? 'import "./promises.js";' : "",
     ...globals.map((_, index) => `import "${GENERATED}:${index}";`),
     `import { handler as unwrapped } from "./entry/${entry === "deferred" && isAsync ? "deferred-async" : entry}.js";`,
-    `import { wrapHandler } from "./well-formed.js"; const handler = ${isHttp ? "unwrapped" : "wrapHandler(unwrapped)"};`,
+    'import { withHostText } from "./host-text.js";',
+    `import { wrapHandler } from "./well-formed.js"; const handler = withHostText(${isHttp ? "unwrapped" : "wrapHandler(unwrapped)"});`,
     isAsync && !isHttp ? 'import { asynchronous } from "./entry/asynchronous.js"; export const asyncHandler = asynchronous(handler);' : "export { handler };",
   ];
   const defining = ({ path, names }) => `import { ${names} } from "./${path}";
@@ -179,7 +184,7 @@ async function bundleWith({ project, minify = false, define, plugins }) {
     inject: [join(SDK, "src/web/env.js")],
     ...PACKAGE_OPTIONS,
     define: { ...define, ...PACKAGE_OPTIONS.define },
-    plugins: [...plugins, nodeModules(), withoutDom, withoutNativeEncodings, textFiles],
+    plugins: [...plugins, nodeModules(), withoutDom, withoutNativeEncodings, textFiles, wasmFiles],
   });
   const outputs = Object.values(metafile.outputs);
   const used = outputs.flatMap((output) => Object.entries(output.inputs)).filter(([, { bytesInOutput }]) => bytesInOutput > 0);

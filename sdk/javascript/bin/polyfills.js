@@ -9,11 +9,11 @@ export const POLYFILLS = /node_modules[\\/](core-js-pure|web-streams-polyfill|ur
 
 const ENCODINGS = /@exodus[\\/]bytes[\\/]/;
 
-/** Replaces the UTF-8 encoder behind `TextEncoder`, which is an interpreted loop, with the SDK's. */
+/** Replaces the UTF-8 codec behind `TextEncoder` and `TextDecoder`, which is interpreted, with the SDK's. */
 const UTF8_CODEC = `
-import { encode as encodeLossy } from ${JSON.stringify(fileURLToPath(new URL("../src/utf8.js", import.meta.url)))};
-import { encode as encodeStrict } from "./utf8.js";
-export { decodeFast } from "./utf8.js";
+import { decode, encode as encodeLossy } from ${JSON.stringify(fileURLToPath(new URL("../src/utf8.js", import.meta.url)))};
+import { decodeFast as decodeInvalid, encode as encodeStrict } from "./utf8.js";
+export const decodeFast = (bytes, isLoose) => decode(bytes) ?? decodeInvalid(bytes, isLoose);
 export const encode = (text, isLoose) => (isLoose ? encodeLossy(text) : encodeStrict(text, false));
 `;
 

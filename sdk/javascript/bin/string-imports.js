@@ -17,6 +17,7 @@ export const STRING_IMPORTS = {
   "shardloom:shard/questions@0.1.0": ["ask"],
   "shardloom:shard/ranges@0.1.0": ["scan"],
   "shardloom:shard/sockets@0.1.0": ["send", "broadcast", "close", "attach", "attachment", "list"],
+  "shardloom:shard/text@0.1.0": ["encode", "decode"],
   "shardloom:shard/timers@0.1.0": ["set", "cancel", "list"],
   "wasi:config/store@0.2.0-rc.1": ["get", "getAll"],
   "wasi:http/types@0.3.0": ["Fields", "Request", "RequestOptions", "Response"],

@@ -4,10 +4,19 @@
 const CHUNK = 4096;
 /** QuickJS converts between strings and bytes natively only through Base64. Node.js 20, which runs tests, cannot. */
 const HAS_BASE64 = "fromBase64" in Uint8Array;
-/** The length from which four native conversions are faster than one interpreted loop. */
+/** The length from which a native conversion is faster than one interpreted loop. */
 const NATIVE_LENGTH_MIN = 24;
-/** Code units per native conversion. It bounds the intermediate strings, which are up to nine times as long. */
-const SLICE_LENGTH = 1 << 15;
+/** Code units per native conversion. Their UTF-8 fits into the 64 KiB that the host accepts. */
+const SLICE_LENGTH = 20_000;
+
+/** The host's conversions, if the component imports them. */
+let codec;
+
+export function useCodec(hostCodec) {
+  codec = hostCodec;
+}
+
+const encodeSlice = (text) => codec?.encodeSlice(text) ?? Uint8Array.fromBase64(btoa(unescape(encodeURIComponent(text.toWellFormed()))));
 
 /**
  * Encodes text as UTF-8; a lone surrogate becomes U+FFFD.
@@ -29,13 +38,14 @@ export function encode(text) {
 
 /** @returns {Uint8Array<ArrayBuffer>} */
 function encodeNatively(text) {
+  if (text.length <= SLICE_LENGTH) return encodeSlice(text);
   const parts = [];
   let length = 0;
   for (let start = 0, end; start < text.length; start = end) {
     end = start + SLICE_LENGTH;
     // A surrogate pair stays in one slice.
     if (text.codePointAt(end - 1) > 0xffff) end++;
-    const part = Uint8Array.fromBase64(btoa(unescape(encodeURIComponent(text.slice(start, end).toWellFormed()))));
+    const part = encodeSlice(text.slice(start, end));
     parts.push(part);
     length += part.length;
   }
@@ -78,6 +88,7 @@ function encodeFrom(text, start, ascii) {
  * @param {Uint8Array} bytes
  */
 export function decode(bytes) {
+  if (codec !== undefined) return codec.decode(bytes);
   // The engine's own functions do it: a loop over the bytes takes many times as long.
   const parts = [];
   for (let at = 0; at < bytes.length; at += CHUNK) {

@@ -252,6 +252,11 @@ declare module "wasi:keyvalue/atomics@0.2.0-draft2" {
 }
 
 /** Random numbers that nobody can guess. */
+declare module "shardloom:shard/text@0.1.0" {
+  export function encode(text: string): Uint8Array;
+  export function decode(bytes: Uint8Array): string | null;
+}
+
 declare module "wasi:random/random@0.3.0" {
   /** Gives random bytes, at least one and at most that many. */
   export function getRandomBytes(maxLen: number): Uint8Array;

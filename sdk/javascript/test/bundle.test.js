@@ -15,6 +15,7 @@ async function bundled(body) {
   const project = await mkdtemp(join(tmpdir(), "shardloom-"));
   try {
     await writeFile(join(project, "handler.js"), `import { serve, state } from "@shardloom/guest";\nexport default serve(${body});\n`);
+    await writeFile(join(project, "add.wasm"), "\0asm\x01\0\0\0");
     return await (await survey(join(project, "handler.js"), false)).bundle("built");
   } finally {
     await rm(project, { recursive: true });
@@ -33,7 +34,12 @@ test("only a handler that can create a promise has the async export", async () =
     const { exported, imports } = await bundled(body);
     assert.equal(exported, `shardloom:shard/${isAsync ? "async-" : ""}handler@0.1.0`, body);
     assert.equal(imports.includes("wasi:http/client@0.3.0"), body.includes("fetch"), body);
+    assert.equal(imports.some((name) => name.endsWith("@0.3.0")), isAsync, body);
   }
+});
+
+test("importing a WebAssembly module fails with its reason", async () => {
+  await assert.rejects(bundled('() => require("./add.wasm")'), /cannot import .*add\.wasm, because the JavaScript engine has no WebAssembly/);
 });
 
 test("a global is bundled however it is reached, and not for a local of the same name", async () => {

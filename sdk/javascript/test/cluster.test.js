@@ -254,6 +254,22 @@ test("lone surrogates become U+FFFD in imports and exports, on a cluster and in 
   await logOf("buffered", /the header \ufffd was rejected/);
 });
 
+test("long text keeps the characters that straddle the slices of the host's conversions", async () => {
+  for (const workload of ["library", "waiting"]) {
+    const recode = (body) => fetch(`${node}/v1/call/${workload}/text?method=recode`, { method: "POST", body });
+    for (const character of ["\0", "é", "\ufeff", "😀"]) {
+      for (let offset = 0; offset < 4; offset++) {
+        const text = "a".repeat(offset) + character.repeat(61_000);
+        const reply = Buffer.from(await (await recode(text)).arrayBuffer());
+        assert.ok(reply.equals(Buffer.from(`${text}hi \ufffd`)), `${JSON.stringify(character)} at ${offset}`);
+      }
+    }
+    for (const offset of [0, 59_999, 60_000, 69_999]) {
+      assert.match(await (await recode(Buffer.alloc(70_000, "a").fill(0x80, offset, offset + 1))).text(), /not text/);
+    }
+  }
+});
+
 test("a 20 MB response fits in the default memory, and running out of it names the limit", async () => {
   assert.deepEqual([await called("large"), await called("exhaust")], [20_000_000, 500]);
   await logOf("waiting", /out of memory: .*memory_bytes/);

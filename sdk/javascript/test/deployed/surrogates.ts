@@ -1,6 +1,6 @@
-// Methods that pass a lone surrogate to the host, for both a synchronous and an async handler.
+// Methods that pass difficult text to the host, for both a synchronous and an async handler.
 
-import { config, Invalid, log, reply } from "@shardloom/guest";
+import { config, Invalid, log, reply, state } from "@shardloom/guest";
 import * as feed from "@shardloom/guest/feed";
 import * as messages from "@shardloom/guest/messages";
 import * as timers from "@shardloom/guest/timers";
@@ -16,6 +16,10 @@ export const surrogates = {
     timers.set(HALF, { after: 600_000 }, HALF);
     const stored = [...timers.all()].map(({ name, method }) => [name, method]);
     return reply(JSON.stringify([stored, timers.cancel(HALF), config(HALF) ?? null]), { "x-half": HALF });
+  },
+  recode: ({ body }: { body: Uint8Array }) => {
+    state.set("text", body);
+    return `${state.getText("text")}${HALF}`;
   },
   halfLog: () => log.info(HALF),
   halfInvalid: () => {

@@ -6,6 +6,7 @@
 //! again.
 
 mod cluster_addresses;
+mod response_body;
 
 use std::collections::{BTreeSet, HashMap};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
@@ -13,13 +14,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::{BoxFuture, Either, select};
-use futures::{FutureExt, stream};
 use http::uri::{PathAndQuery, Scheme};
-use http_body_util::combinators::UnsyncBoxBody;
-use http_body_util::{BodyExt, StreamBody};
-use hyper::body::{Frame, Incoming};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -329,11 +326,13 @@ where
     };
     let response = response_result.map_err(|_| OutgoingError::Timeout)?.map_err(protocol)?;
     let frame_timeout = timeouts.between_bytes.unwrap_or(RESPONSE_TIMEOUT);
+    let (head, body) = response.into_parts();
+    let (body, fill) = response_body::read_ahead(body, frame_timeout);
     let driver = async move {
         let _permit = permit;
-        driver.await;
+        response_body::drive(driver, fill).await;
     };
-    Ok((response.map(|body| with_frame_timeout(body, frame_timeout)), driver.boxed()))
+    Ok((http::Response::from_parts(head, body), driver.boxed()))
 }
 
 /// Reduces the request's URI to its path and query, as sent to an origin server.
@@ -345,21 +344,6 @@ fn origin_form(
     *request.uri_mut() =
         http::Uri::builder().path_and_query(path).build().map_err(|_| OutgoingError::InvalidUrl)?;
     Ok(request)
-}
-
-/// Applies a timeout to each frame of a body.
-fn with_frame_timeout(body: Incoming, frame_timeout: Duration) -> UnsyncBoxBody<Bytes, OutgoingError> {
-    let parts = stream::unfold(Some(body), move |body| async move {
-        let mut body = body?;
-        let part: Result<Frame<Bytes>, OutgoingError> = match timeout(frame_timeout, body.frame()).await {
-            Ok(None) => return None,
-            Ok(Some(Ok(frame))) => return Some((Ok(frame), Some(body))),
-            Ok(Some(Err(error))) => Err(OutgoingError::Protocol(error.to_string())),
-            Err(_) => Err(OutgoingError::Timeout),
-        };
-        Some((part, None))
-    });
-    StreamBody::new(parts).boxed_unsync()
 }
 
 #[cfg(test)]

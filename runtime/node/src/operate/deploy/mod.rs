@@ -21,8 +21,8 @@ use shardloom_control::{
     ControlCommand, ControlOutcome, FormatLevel, Labels, RestoreError, VersionChange, check_canary, features,
 };
 use shardloom_host::{
-    AdmittedComponent, DeclaredSettings, World, imports_calendar, imports_ephemeral_frames, imports_erasure,
-    imports_expiry, imports_feed, imports_messages, imports_queries, imports_timers, level_10_import,
+    AdmittedComponent, DeclaredSettings, World, imports_calendar, imports_erasure, imports_expiry,
+    imports_feed, imports_messages, imports_queries, imports_timers, level_10_import, level_11_import,
     missing_imports, outgoing_http,
 };
 use shardloom_objects::rows::{ERASED_SINCE, LIVE_SINCE};
@@ -407,10 +407,10 @@ async fn check_compatibility(
         let message = |message| format!("{name} uses messages or TTLs: {message}");
         is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
     }
-    if imports_ephemeral_frames(&imports) {
-        let is_reached = builds::wait_for_level(&server.cluster, features::EPHEMERAL_FRAMES).await;
+    if let Some(interface) = level_11_import(&imports) {
+        let is_reached = builds::wait_for_level(&server.cluster, features::FRAME_AND_TEXT_IMPORTS).await;
         is_reached.map_err(|error| {
-            Problem::new(Code::Refused, format!("{name} sends ephemeral frames: {error}"))
+            Problem::new(Code::Refused, format!("cannot deploy {name}, which uses `{interface}`: {error}"))
         })?;
     }
     if server.cluster.view().format_level < features::WAITING_HANDLERS {
