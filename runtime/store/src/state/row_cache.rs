@@ -142,14 +142,15 @@ impl RowCache {
     }
 
     /// Invalidates a key that a transaction writes. If the key was cached, returns the row to insert after
-    /// the commit, so that frequently used rows are never read from the disk.
+    /// the commit, so that frequently used rows are never read from the disk. A deleted key is not cached, because
+    /// most are queue entries that are never read again.
     pub(super) fn invalidate(
         &self,
         cache: &GroupCache,
         key: &[u8],
         value: Option<&[u8]>,
     ) -> Option<CachedRow> {
-        self.0.remove(&RowKey(cache.id, key)).and_then(|_| CachedRow::copy(key, value))
+        self.0.remove(&RowKey(cache.id, key)).and_then(|_| CachedRow::copy(key, Some(value?)))
     }
 
     pub(super) fn insert(&self, cache: &GroupCache, row: CachedRow) {

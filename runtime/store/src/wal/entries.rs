@@ -46,6 +46,15 @@ fn disk_bytes(location: RecordLocation, payload: Option<&Bytes>) -> u64 {
     }
 }
 
+/// Halves the capacity of a queue that is mostly empty. Otherwise each log would keep the memory of the longest
+/// backlog that it has ever had.
+fn release_capacity<T>(queue: &mut VecDeque<T>) {
+    const CAPACITY_MIN: usize = 8;
+    if queue.capacity() > CAPACITY_MIN.max(4 * queue.len()) {
+        queue.shrink_to(queue.capacity() / 2);
+    }
+}
+
 impl LogEntries {
     pub(crate) fn new(base: u64, base_location: RecordLocation) -> LogEntries {
         LogEntries { base, base_location, locations: VecDeque::new(), cached: VecDeque::new(), bytes: 0 }
@@ -134,6 +143,8 @@ impl LogEntries {
         let location = self.locations.pop_front()?;
         self.base += 1;
         let payload = if self.cached.len() > self.locations.len() { self.cached.pop_front() } else { None };
+        release_capacity(&mut self.locations);
+        release_capacity(&mut self.cached);
         self.bytes -= disk_bytes(location, payload.as_ref());
         Some((location, payload))
     }
@@ -179,6 +190,7 @@ impl LogEntries {
         if oldest > index || !matches!(self.locations.get(slot), Some(RecordLocation::Disk(_))) {
             return None;
         }
+        release_capacity(&mut self.cached);
         self.cached.pop_front().map(|payload| payload.len())
     }
 

@@ -15,7 +15,7 @@ use shardloom_harness::{ClusterOptions, until};
 
 use super::connection::{Connection, encode_call};
 use super::prepare;
-use super::process_stats::{anonymous_kib, resident_kib};
+use super::process_stats::{anonymous_kib, proportional_kib};
 
 /// The guest that is called, and its workload name.
 const WORKLOAD: &str = "counter";
@@ -29,8 +29,9 @@ const SOCKETS: usize = 30;
 const SOCKET_INTERVAL: Duration = Duration::from_secs(1);
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(10);
 const ROOMS: usize = 5;
+const CYCLES_PER_REPORT: u32 = 10;
 
-/// Measure the memory of nodes with 1,024 shards: first idle, then once a minute under load.
+/// Measure the memory of nodes: first idle, then once a minute under load.
 #[derive(Args)]
 pub(crate) struct MemoryBench {
     /// The duration of the load.
@@ -42,6 +43,12 @@ pub(crate) struct MemoryBench {
     /// Use four nodes instead of three, and add WebSockets, deploys and shard moves to the load.
     #[arg(long)]
     mixed: bool,
+    /// Drain and add one of four nodes this many times during the load, instead of running for --minutes.
+    #[arg(long, conflicts_with = "minutes")]
+    cycles: Option<u32>,
+    /// The number of shards.
+    #[arg(long, default_value_t = 1024)]
+    shards: u32,
 }
 
 #[derive(Clone, Copy)]
@@ -73,8 +80,9 @@ impl OperationCounts {
 impl MemoryBench {
     pub(crate) fn run(self) -> Result<()> {
         prepare()?;
-        let nodes = if self.mixed { 4 } else { 3 };
-        let cluster = Cluster::start_with(ClusterOptions { shards: 1024, ..ClusterOptions::new(nodes)? })?;
+        let nodes = if self.mixed || self.cycles.is_some() { 4 } else { 3 };
+        let cluster =
+            Cluster::start_with(ClusterOptions { shards: self.shards, ..ClusterOptions::new(nodes)? })?;
         thread::sleep(IDLE_TIME);
         report("idle", &cluster)?;
         cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
@@ -91,7 +99,10 @@ impl MemoryBench {
             }
             Ok(())
         };
-        run_clients_during(clients, run_client, || self.run_minutes(&cluster))?;
+        run_clients_during(clients, run_client, || match self.cycles {
+            Some(cycles) => run_cycles(&cluster, cycles),
+            None => self.run_minutes(&cluster),
+        })?;
         println!("{}", calls.format("calls"));
         if self.mixed {
             println!("{}", sockets.format("sockets"));
@@ -124,6 +135,29 @@ impl MemoryBench {
             connection = calls.record(opened.and_then(|mut open| open.exchange(&request).map(|()| open)));
         }
     }
+}
+
+/// Drains each node in turn, and adds it again.
+fn run_cycles(cluster: &Cluster, cycles: u32) -> Result<()> {
+    for cycle in 1..=cycles {
+        let index = cycle as usize % cluster.size();
+        let id = cluster.id_of(index)?;
+        cluster.cli(&["node", "drain", &id, "--yes"])?;
+        cluster.cli(&["node", "add", &id])?;
+        until("the node to get its share", 2 * MINUTE, || {
+            let status = cluster.status(index)?;
+            let owned = Vec::from_iter(status.nodes.iter().map(|node| node.shards_owned));
+            ensure!(
+                owned.iter().all(|one| owned.iter().all(|other| 2 * one > *other)),
+                "the nodes own {owned:?} shards"
+            );
+            Ok(())
+        })?;
+        if cycle % CYCLES_PER_REPORT == 0 {
+            report(&format!("cycle {cycle}"), cluster)?;
+        }
+    }
+    Ok(())
 }
 
 /// Deploys new versions. Drains a node in odd minutes, and adds it again in even ones.
@@ -163,6 +197,6 @@ fn report(label: &str, cluster: &Cluster) -> Result<()> {
         let each = Vec::from_iter(kib.iter().map(|kib| kib / 1024));
         anyhow::Ok(format!("{:>4} MiB {each:?}", kib.iter().sum::<u64>() / 1024))
     };
-    println!("{label:<10} anonymous {}   resident {}", format(anonymous_kib)?, format(resident_kib)?);
+    println!("{label:<10} anonymous {}   PSS {}", format(anonymous_kib)?, format(proportional_kib)?);
     Ok(())
 }

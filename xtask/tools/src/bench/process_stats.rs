@@ -23,6 +23,11 @@ pub(super) fn anonymous_kib(pid: u32) -> Result<u64> {
     field(pid, "status", "RssAnon:")
 }
 
+/// Returns the proportional set size in KiB, which divides shared pages among their processes.
+pub(super) fn proportional_kib(pid: u32) -> Result<u64> {
+    field(pid, "smaps_rollup", "Pss:")
+}
+
 /// Returns the highest resident memory since the process started, in KiB.
 pub(super) fn peak_resident_kib(pid: u32) -> Result<u64> {
     field(pid, "status", "VmHWM:")
