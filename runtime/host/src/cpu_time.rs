@@ -189,7 +189,14 @@ impl CpuClock {
     }
 }
 
+/// A poll up to this long is charged its elapsed time, because reading the CPU clock is a system call.
+const SHORT_POLL_MAX: Duration = Duration::from_micros(200);
+/// The most that a longer poll is overcharged if its thread had to wait.
+const SAMPLE_AGE_MAX: Duration = Duration::from_millis(1);
+
 thread_local! {
+    /// The time and result of this thread's last reading of its CPU clock.
+    static LAST_SAMPLE: Cell<Option<(Instant, u64)>> = const { Cell::new(None) };
     /// The total CPU time that other threads have used on behalf of this thread's futures.
     static DELEGATED_NS: Cell<u64> = const { Cell::new(0) };
 }
@@ -206,12 +213,26 @@ pub fn meter_cpu<F: Future>(
     mut record: impl FnMut(Duration),
 ) -> impl Future<Output = F::Output> {
     poll_fn(move |context| {
-        let charged_ns = || thread_time_ns().saturating_add(DELEGATED_NS.get());
-        let start_ns = charged_ns();
+        let started_at = Instant::now();
+        let sampled_ns = recent_thread_time_ns(started_at);
+        let delegated_ns = DELEGATED_NS.get();
         let poll_result = future.as_mut().poll(context);
-        record(Duration::from_nanos(charged_ns().saturating_sub(start_ns)));
+        let mut used = started_at.elapsed();
+        if used > SHORT_POLL_MAX {
+            // The thread may have waited for a CPU or the disk.
+            used = used.min(Duration::from_nanos(thread_time_ns().saturating_sub(sampled_ns)));
+        }
+        record(used + Duration::from_nanos(DELEGATED_NS.get() - delegated_ns));
         poll_result
     })
+}
+
+/// Returns the CPU time of this thread as of at most [`SAMPLE_AGE_MAX`] ago.
+fn recent_thread_time_ns(now: Instant) -> u64 {
+    let recent = LAST_SAMPLE.get().filter(|(sampled_at, _)| now - *sampled_at <= SAMPLE_AGE_MAX);
+    let sample = recent.unwrap_or_else(|| (now, thread_time_ns()));
+    LAST_SAMPLE.set(Some(sample));
+    sample.1
 }
 
 /// Returns the CPU time that the current thread has used.

@@ -11,6 +11,7 @@
 //! misreading the message. Kind numbers are never reused.
 
 use bytes::Bytes;
+use postcard::ser_flavors::Size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -131,10 +132,16 @@ pub enum EnvelopeError {
 
 /// Encodes a message. Fails if postcard cannot encode the body, for example a map of unknown length.
 pub fn encode<T: Serialize>(kind: MessageKind, body: &T) -> Result<Bytes, EnvelopeError> {
-    let header = vec![MAGIC[0], MAGIC[1], VERSION, kind as u8];
-    postcard::to_extend(body, header)
-        .map(Bytes::from)
+    encode_after(&[MAGIC[0], MAGIC[1], VERSION, kind as u8], body)
         .map_err(|error| EnvelopeError::Body { kind, reason: error.to_string() })
+}
+
+/// Encodes a value after `header`, in a single allocation.
+pub fn encode_after<T: Serialize>(header: &[u8], value: &T) -> postcard::Result<Bytes> {
+    let value_bytes: usize = postcard::serialize_with_flavor(value, Size::default())?;
+    let mut bytes = Vec::with_capacity(header.len() + value_bytes);
+    bytes.extend_from_slice(header);
+    postcard::to_extend(value, bytes).map(Bytes::from)
 }
 
 /// Returns a message's kind without decoding its body.

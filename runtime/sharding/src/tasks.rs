@@ -27,7 +27,7 @@ impl<'a> TaskName<'a> {
 
     /// Names the task that runs the calls of one object.
     pub fn object(workload: &str, key: &str) -> TaskName<'static> {
-        TaskName(Cow::Owned(format!("{workload}{KEY_SEPARATOR}{key}")))
+        TaskName(Cow::Owned([workload, key].join(KEY_SEPARATOR.encode_utf8(&mut [0]))))
     }
 
     /// Names one of the several tasks that run an object's read-only calls.

@@ -12,6 +12,7 @@ use tokio::runtime::{Handle, RuntimeFlavor};
 
 use crate::meter;
 use crate::runtime::{DiskReads, RuntimePair};
+use crate::thread_kind::ThreadKind;
 
 /// A faster read has not waited for any disk.
 const DISK_WAIT_MIN: Duration = Duration::from_micros(40);
@@ -53,6 +54,13 @@ pub fn read_disk<T>(read: impl FnOnce() -> T) -> T {
     let output = tokio::task::block_in_place(timed_read);
     waiting_threads.fetch_sub(1, Ordering::Relaxed);
     output
+}
+
+/// Returns whether the next reads are likely to block their task.
+pub fn expects_disk_waits() -> bool {
+    ThreadKind::current() == ThreadKind::Pool
+        && RuntimePair::current()
+            .is_some_and(|runtimes| runtimes.disk_reads.cold_reads_left.load(Ordering::Relaxed) > 0)
 }
 
 fn record_wait(runtimes: &RuntimePair) {

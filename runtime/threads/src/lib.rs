@@ -1,6 +1,6 @@
 //! The threads that run calls: a single thread while that is enough, and a pool when it is not.
 //!
-//! A call passes through a dozen tasks, and waking another thread costs more than running most of them. So
+//! A call passes through several tasks, and waking another thread costs more than running most of them. So
 //! call tasks share one thread until it is saturated or blocked by long polls. They then move to the pool,
 //! and return when the load drops. This crate knows nothing about what the tasks do.
 //!
@@ -17,7 +17,8 @@ mod socket;
 pub mod stages;
 mod thread_kind;
 
-pub use disk::read_disk;
+pub use disk::{expects_disk_waits, read_disk};
+pub use meter::time_poll;
 pub use migration::{run_on_call_threads, stay_in_pool};
 pub use runtime::{CallRuntime, CallThreads};
 pub use socket::MigratingSocket;

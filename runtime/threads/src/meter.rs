@@ -1,6 +1,6 @@
 //! Measures how the call threads spend their time.
 
-use std::cell::OnceCell;
+use std::cell::{Cell, OnceCell};
 use std::fs::File;
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -19,6 +19,16 @@ const SCHEDSTAT_PATH: &str = "/proc/thread-self/schedstat";
 
 thread_local! {
     static METER: OnceCell<Arc<Mutex<ThreadMeter>>> = const { OnceCell::new() };
+    static IS_TIMING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Ends the timing of a poll, even if it panics.
+struct TimingGuard;
+
+impl Drop for TimingGuard {
+    fn drop(&mut self) {
+        IS_TIMING.set(false);
+    }
 }
 
 /// The meters of all threads of one runtime.
@@ -100,8 +110,12 @@ pub(crate) fn on_park() {
     });
 }
 
-/// Runs one poll, and records its duration if it is long.
-pub(crate) fn time_poll<T>(poll: impl FnOnce() -> T) -> T {
+/// Runs one poll, and records its duration if it is long. A poll within another one counts only once.
+pub fn time_poll<T>(poll: impl FnOnce() -> T) -> T {
+    if IS_TIMING.replace(true) {
+        return poll();
+    }
+    let _timing = TimingGuard;
     let started = Instant::now();
     let poll_result = poll();
     let elapsed = started.elapsed();

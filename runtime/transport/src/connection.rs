@@ -9,7 +9,7 @@ use quinn::{Connection, ConnectionError};
 use crate::class::TrafficClass;
 use crate::error::{Delivery, PeerTarget, TransportError};
 use crate::frame::{FrameError, FrameHeader, FrameKind};
-use crate::tls::ALPN_WITH_CANCEL;
+use crate::tls::{ALPN_WITH_CANCEL, ALPN_WITH_OFFERS};
 
 /// The application error codes sent when a QUIC connection is closed.
 pub(crate) mod close_code {
@@ -32,8 +32,25 @@ pub(crate) struct PeerConnection {
 
 /// Returns whether the peer understands cancel frames. Older builds would close the connection.
 pub(crate) fn supports_cancel(connection: &Connection) -> bool {
-    let handshake = connection.handshake_data().and_then(|data| data.downcast::<HandshakeData>().ok());
-    handshake.is_some_and(|handshake| handshake.protocol.as_deref() == Some(ALPN_WITH_CANCEL))
+    matches!(protocol(connection).as_deref(), Some(ALPN_WITH_CANCEL | ALPN_WITH_OFFERS))
+}
+
+/// Returns whether the peer understands offers. Older builds would close the connection.
+pub(crate) fn supports_offers(connection: &Connection) -> bool {
+    protocol(connection).as_deref() == Some(ALPN_WITH_OFFERS)
+}
+
+fn protocol(connection: &Connection) -> Option<Vec<u8>> {
+    connection.handshake_data()?.downcast::<HandshakeData>().ok()?.protocol
+}
+
+/// Closes a dialled connection once neither end uses it.
+pub(crate) struct CloseGuard(pub(crate) Connection);
+
+impl Drop for CloseGuard {
+    fn drop(&mut self) {
+        self.0.close(close_code::NORMAL, b"no longer used");
+    }
 }
 
 impl PeerConnection {

@@ -7,7 +7,8 @@
 //!
 //! Type 0 is a shared stream: any number of frames in both directions, with replies in any order, matched by
 //! ID. Type 1 is a dedicated stream: one request and one reply. Type 2 is a tunnel: everything after the
-//! header belongs to the layer above. Builds before format level 8 do not support tunnels.
+//! header belongs to the layer above. Builds before format level 8 do not support tunnels. Type 3 is an
+//! [offer](crate::offer), which carries nothing.
 //!
 //! A deadline is relative to the arrival of its frame, and only requests and one-way messages have one. TLS
 //! protects the bytes, so there is no checksum.
@@ -26,6 +27,8 @@ pub(crate) const FRAME_HEADER_BYTES: usize = 17;
 /// Bodies up to this size are copied after their headers, so that many frames become one write. Larger ones
 /// are sent without copying.
 const COPIED_BYTES_MAX: usize = 4096;
+/// The size of a buffer for copied frames, which several small writes share.
+const BUFFER_BYTES: usize = 4096;
 /// The limit on the initial buffer for a body, in bytes, whatever size its header claims.
 const INITIAL_BODY_BYTES_MAX: usize = 64 * 1024;
 
@@ -55,6 +58,7 @@ pub(crate) enum StreamType {
     Shared,
     Dedicated,
     Tunnel,
+    Offer,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -103,6 +107,7 @@ pub(crate) fn decode_stream_header(
         0 => Ok((class, StreamType::Shared)),
         1 => Ok((class, StreamType::Dedicated)),
         2 => Ok((class, StreamType::Tunnel)),
+        3 => Ok((class, StreamType::Offer)),
         other => Err(FrameError::StreamType(other)),
     }
 }
@@ -118,6 +123,9 @@ pub(crate) struct FrameBatch {
 impl FrameBatch {
     pub(crate) fn push(&mut self, id: u64, kind: FrameKind, deadline_ms: u32, body: Bytes) {
         self.frames += 1;
+        if self.copied.capacity() - self.copied.len() < FRAME_HEADER_BYTES {
+            self.copied.reserve(BUFFER_BYTES);
+        }
         // `PeerNet::bind` ensures that no class allows a body over 4 GiB.
         self.copied.put_u32_le(body.len() as u32);
         self.copied.put_u64_le(id);

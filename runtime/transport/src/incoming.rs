@@ -1,5 +1,6 @@
 //! Accepts incoming connections and streams, and enforces who may connect and what they may open.
 
+use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use crate::connection::close_code;
 use crate::frame::{FrameError, StreamType};
 use crate::member::peer_chain;
 use crate::name::certificate_ids;
+use crate::offer;
 use crate::reader::{FrameReadError, read_stream_header};
 use crate::server_state::HANDSHAKES_MAX;
 use crate::server_state::ServerState;
@@ -62,11 +64,12 @@ fn admit(server: &Arc<ServerState>, incoming: Incoming, connections: &mut JoinSe
             let server = Arc::clone(server);
             connections.spawn(async move {
                 let address = incoming.remote_address();
+                let fingerprint = server.fingerprint();
                 let Ok(pending_connection) = incoming.accept() else { return };
                 match timeout(HANDSHAKE_TIMEOUT, pending_connection).await {
                     Ok(Ok(connection)) => {
                         drop(permit);
-                        serve(&server, connection).await;
+                        serve(&server, connection, fingerprint).await;
                     }
                     Ok(Err(error)) => server.log_rejection(address, &error.to_string()),
                     Err(_) => server.log_rejection(address, "handshake timed out"),
@@ -83,14 +86,15 @@ pub(crate) fn peer_node_id(connection: &Connection) -> Option<NodeId> {
 }
 
 /// Serves a connection until it closes.
-async fn serve(server: &Arc<ServerState>, connection: Connection) {
+async fn serve(server: &Arc<ServerState>, connection: Connection, fingerprint: Option<[u8; 32]>) {
     let address = connection.remote_address();
-    match peer_node_id(&connection) {
-        Some(node) => {
+    let caller = IncomingPeer::new(peer_node_id(&connection), address, fingerprint, &server.options);
+    match caller.from {
+        Some(_) => {
             let Ok(_permit) = server.peers.try_acquire() else {
                 return connection.close(close_code::OVERLOADED, b"too many connections");
             };
-            serve_streams(server, &connection, Some(node)).await;
+            serve_streams(server, &connection, caller, pending()).await;
         }
         None => {
             let Ok(_permit) = server.unjoined_nodes.try_acquire() else {
@@ -99,7 +103,7 @@ async fn serve(server: &Arc<ServerState>, connection: Connection) {
             connection.set_max_concurrent_bi_streams(VarInt::from_u32(JOIN_STREAMS_MAX));
             connection.set_receive_window(VarInt::from_u32(JOIN_WINDOW_BYTES));
             let lifetime = server.options.unjoined_lifetime_max;
-            if timeout(lifetime, serve_streams(server, &connection, None)).await.is_err() {
+            if timeout(lifetime, serve_streams(server, &connection, caller, pending())).await.is_err() {
                 server.log_rejection(address, "join timed out");
                 connection.close(close_code::OVERLOADED, b"join timed out");
             }
@@ -107,13 +111,26 @@ async fn serve(server: &Arc<ServerState>, connection: Connection) {
     }
 }
 
-async fn serve_streams(server: &Arc<ServerState>, connection: &Connection, from: Option<NodeId>) {
-    let caller = Arc::new(IncomingPeer::new(from, connection.remote_address(), &server.options));
+/// Serves the peer's streams until the connection closes, or until `returned` has completed and no stream is
+/// left.
+pub(crate) async fn serve_streams(
+    server: &Arc<ServerState>,
+    connection: &Connection,
+    caller: IncomingPeer,
+    returned: impl Future<Output = ()>,
+) {
+    let caller = Arc::new(caller);
+    let mut returned = pin!(returned);
+    let mut is_returned = false;
     let mut streams = JoinSet::new();
     let mut trust_revoked = pin!(server.wait_until_untrusted(connection));
     let mut is_trusted = true;
     let reason = loop {
+        if is_returned && streams.is_empty() {
+            return;
+        }
         tokio::select! {
+            () = &mut returned, if !is_returned => is_returned = true,
             () = &mut trust_revoked, if is_trusted => {
                 is_trusted = false;
                 server.log_rejection(caller.address, RETIRED_CA_REASON);
@@ -157,6 +174,7 @@ async fn serve_stream(
                 .await
         }
         Ok(Ok((_, StreamType::Tunnel))) => return serve_tunnel(&server, &caller, send, receive).await,
+        Ok(Ok((_, StreamType::Offer))) => return offer::borrow(&server, &caller, connection, send).await,
         Ok(Ok((class, StreamType::Dedicated))) => {
             serve_dedicated(&server, &caller, class, send, receive).await
         }
@@ -171,7 +189,7 @@ async fn serve_stream(
 /// Serves a tunnel. If no permit is available, closes it without reading anything.
 async fn serve_tunnel(server: &ServerState, caller: &IncomingPeer, send: SendStream, receive: RecvStream) {
     if let (Some(from), Ok(permit)) = (caller.from, Arc::clone(&server.tunnels).try_acquire_owned()) {
-        server.handler.tunnel(from, Tunnel::new(receive, send, permit)).await;
+        server.handler.tunnel(from, Tunnel::new(receive, send, permit, None)).await;
     }
 }
 

@@ -32,6 +32,7 @@ mod member;
 mod member_probe;
 mod name;
 mod net;
+mod offer;
 mod options;
 pub mod outbound;
 #[cfg(feature = "failpoints")]
@@ -48,6 +49,7 @@ mod threads;
 mod tls;
 mod token;
 mod tunnel;
+mod turn;
 mod udp;
 
 pub use ca::{ClusterCa, IdentityError, NodeCertificates, SigningRequest, pem_fingerprint};
@@ -60,6 +62,7 @@ pub use member_probe::detect_expected_member;
 pub use net::{PeerNet, TrafficStats};
 pub use options::{ClassLimits, PeerOptions};
 pub use shared_secret::{SECRET_CHARS_MIN, SharedSecret};
-pub use threads::{NodeThreads, yield_shared};
+pub use threads::NodeThreads;
 pub use token::{JoinToken, TokenError};
 pub use tunnel::Tunnel;
+pub use turn::Phase;

@@ -11,36 +11,53 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quinn::SendStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 use tokio::task::JoinSet;
-use tokio::time::timeout_at;
+use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::class::TrafficClass;
-use crate::connection::{PeerConnection, close_code, remaining_ms, reply_result, supports_cancel};
+use crate::connection::{
+    CloseGuard, PeerConnection, close_code, remaining_ms, reply_result, supports_cancel,
+};
 use crate::dedicated_stream::request_on_dedicated_stream;
 use crate::error::{Delivery, TransportError};
 use crate::frame::{FrameBatch, FrameError, FrameKind, StreamType, encode_stream_header};
 use crate::options::PeerOptions;
 use crate::reader::{FrameReadError, FrameReader};
-use crate::threads::{NodeThreads, yield_shared};
+use crate::threads::NodeThreads;
 use crate::tunnel::Tunnel;
+use crate::turn::Phase;
 
 /// The maximum number of frames in one write.
 const FRAMES_PER_WRITE_MAX: usize = 256;
 
 /// How long a replaced connection stays open for one-way messages that are queued or in flight. Enough for
 /// many round trips.
-const LINGER: Duration = Duration::from_secs(1);
+pub(crate) const LINGER: Duration = Duration::from_secs(1);
 /// How long a replaced connection then waits for replies. This is the longest that a forwarded call may take.
 const RETIRED_REPLY_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// An outgoing connection and its streams.
+/// A link's claim on its connection.
+pub(crate) enum LinkOrigin {
+    Dialled {
+        _guard: Arc<CloseGuard>,
+    },
+    /// Dropping the stream of the [offer](crate::offer) returns the connection.
+    Borrowed {
+        _offer: SendStream,
+    },
+}
+
+/// A connection, and the streams that this node has opened on it.
 pub(crate) struct PeerLink {
     pub(crate) conn: PeerConnection,
     /// The SHA-256 of the certificate that this node presented on the connection.
     pub(crate) fingerprint: [u8; 32],
     /// Whether the peer understands cancel frames.
     can_cancel: bool,
+    origin: LinkOrigin,
+    /// Has a receiver for each open tunnel, and closes when the link is dropped.
+    users: watch::Sender<()>,
     shared: [OnceLock<SendQueue>; TrafficClass::ALL.len()],
     tasks: Mutex<JoinSet<()>>,
     options: Arc<PeerOptions>,
@@ -124,6 +141,7 @@ type WaiterMap = Mutex<Option<HashMap<u64, ReplyWaiter>>>;
 impl PeerLink {
     pub(crate) fn new(
         conn: PeerConnection,
+        origin: LinkOrigin,
         fingerprint: [u8; 32],
         options: Arc<PeerOptions>,
         threads: NodeThreads,
@@ -133,6 +151,8 @@ impl PeerLink {
             conn,
             fingerprint,
             can_cancel,
+            origin,
+            users: watch::Sender::new(()),
             shared: Default::default(),
             tasks: Mutex::default(),
             options,
@@ -184,7 +204,7 @@ impl PeerLink {
         let _ = send.set_priority(TrafficClass::Bulk.priority());
         let header = encode_stream_header(TrafficClass::Requests, StreamType::Tunnel);
         send.write_all(&header).await.map_err(|_| closed_error())?;
-        Ok(Tunnel::new(receive, send, permit))
+        Ok(Tunnel::new(receive, send, permit, Some(self.users.subscribe())))
     }
 
     pub(crate) async fn send(
@@ -194,8 +214,7 @@ impl PeerLink {
         deadline: Instant,
     ) -> Result<(), TransportError> {
         let capacity = Arc::clone(&self.queue(class).capacity_kib);
-        let kib = body.len().clamp(1, self.options.queued_bytes_max).div_ceil(1024);
-        let kib = u32::try_from(kib).unwrap_or(u32::MAX);
+        let kib = self.queued_kib(&body);
         match timeout_at(deadline.into(), capacity.acquire_many_owned(kib)).await {
             Ok(Ok(capacity)) => {
                 self.enqueue(
@@ -207,6 +226,22 @@ impl PeerLink {
             Ok(Err(_)) => Err(self.conn.closed_error(Delivery::NotSent)),
             Err(_) => Err(TransportError::Deadline { delivery: Delivery::NotSent }),
         }
+    }
+
+    /// Queues a one-way message if that takes no wait, and returns the message otherwise.
+    pub(crate) fn try_send(&self, class: TrafficClass, body: Bytes, deadline: Instant) -> Result<(), Bytes> {
+        let queue = self.queue(class);
+        let Ok(capacity) = Arc::clone(&queue.capacity_kib).try_acquire_many_owned(self.queued_kib(&body))
+        else {
+            return Err(body);
+        };
+        let frame = OutgoingFrame { body, deadline, kind: OutgoingKind::OneWay { _capacity: capacity } };
+        queue.frames.try_send(frame).map_err(|error| error.into_inner().body)
+    }
+
+    fn queued_kib(&self, body: &Bytes) -> u32 {
+        let kib = body.len().clamp(1, self.options.queued_bytes_max).div_ceil(1024);
+        u32::try_from(kib).unwrap_or(u32::MAX)
     }
 
     async fn enqueue(&self, class: TrafficClass, outgoing: OutgoingFrame) -> Result<(), TransportError> {
@@ -234,7 +269,8 @@ impl PeerLink {
         let (frames, frames_rx) = mpsc::channel(limits.in_flight_max);
         let capacity_kib = Arc::new(Semaphore::new(self.options.queued_bytes_max.div_ceil(1024)));
         let mut tasks = self.tasks.lock();
-        let stream = run_shared(self.conn.clone(), class, frames_rx, limits.body_bytes_max);
+        let stream =
+            run_shared(self.conn.clone(), self.threads.clone(), class, frames_rx, limits.body_bytes_max);
         self.threads.spawn_for(class, &mut tasks, stream);
         SendQueue { frames, capacity_kib }
     }
@@ -243,24 +279,37 @@ impl PeerLink {
 /// Gracefully closes a replaced connection. Queued messages are still sent, and callers get their replies.
 pub(crate) async fn retire(link: Arc<PeerLink>) {
     let connection = link.conn.connection.clone();
-    // The connection closes when its last user drops the link.
-    if timeout_at((Instant::now() + LINGER).into(), connection.closed()).await.is_err() {
-        drop(link);
-        if timeout_at((Instant::now() + RETIRED_REPLY_TIMEOUT).into(), connection.closed()).await.is_err() {
+    if timeout(LINGER, connection.closed()).await.is_ok() {
+        return;
+    }
+    let is_borrowed = matches!(link.origin, LinkOrigin::Borrowed { .. });
+    let mut users = link.users.subscribe();
+    drop(link);
+    tokio::select! {
+        _ = connection.closed() => {}
+        // The peer may keep using a connection that it has dialled.
+        _ = users.changed(), if is_borrowed => {}
+        () = sleep(RETIRED_REPLY_TIMEOUT) => {
             connection.close(close_code::NORMAL, b"replaced by another connection");
         }
     }
 }
 
-impl Drop for PeerLink {
-    fn drop(&mut self) {
-        self.conn.connection.close(close_code::NORMAL, b"no longer used");
+/// Drops a link that an offer has replaced. Unlike [`retire`], it cuts nothing short.
+pub(crate) async fn release(link: Arc<PeerLink>) {
+    sleep(LINGER).await;
+    // The peer is retiring an earlier offer, and must not wait for tunnels.
+    if matches!(link.origin, LinkOrigin::Dialled { .. }) {
+        link.users.closed().await;
+        // The end of the last tunnel may still be in flight.
+        sleep(LINGER).await;
     }
 }
 
 /// Runs a shared stream until it ends, then fails all waiting callers.
 async fn run_shared(
     conn: PeerConnection,
+    threads: NodeThreads,
     class: TrafficClass,
     mut frames_rx: mpsc::Receiver<OutgoingFrame>,
     body_bytes_max: usize,
@@ -273,7 +322,7 @@ async fn run_shared(
         send.write_all(&encode_stream_header(class, StreamType::Shared)).await.map_err(|_| None)?;
         let reader = FrameReader::new(receive, body_bytes_max);
         tokio::select! {
-            result = write_queued(&mut frames_rx, &waiters, send) => result,
+            result = write_queued(&threads, &mut frames_rx, &waiters, send) => result,
             result = read_replies(class, &waiters, reader) => result,
         }
     };
@@ -293,6 +342,7 @@ async fn run_shared(
 
 /// Writes queued frames until the link is dropped.
 async fn write_queued(
+    threads: &NodeThreads,
     frames_rx: &mut mpsc::Receiver<OutgoingFrame>,
     waiters: &WaiterMap,
     mut send: SendStream,
@@ -304,11 +354,7 @@ async fn write_queued(
         if frames_rx.recv_many(&mut frames, FRAMES_PER_WRITE_MAX).await == 0 {
             return Ok(());
         }
-        // Yield first to tasks that are about to queue more, because a write costs packets and system calls,
-        // not bytes. Senders of one-way messages have already batched them.
-        if !matches!(frames[0].kind, OutgoingKind::OneWay { .. }) {
-            yield_shared().await;
-        }
+        threads.wait_for(Phase::Send).await;
         while frames.len() < FRAMES_PER_WRITE_MAX
             && let Ok(outgoing) = frames_rx.try_recv()
         {

@@ -2,14 +2,13 @@
 
 mod certificates;
 
-use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, MutexGuard, RwLock};
+use parking_lot::{Mutex, MutexGuard};
 use quinn::Endpoint;
 use shardloom_sharding::ids::NodeId;
 use shardloom_threads::CallThreads;
@@ -25,12 +24,13 @@ use crate::error::{Delivery, PeerTarget, TransportError};
 use crate::handler::PeerHandler;
 use crate::identity::{NodeIdentity, NodeKey};
 use crate::incoming::{peer_node_id, run_accept_loop};
+use crate::link::LINGER;
 use crate::member::MemberConfig;
 use crate::name::{join_name, node_name};
 use crate::options::PeerOptions;
 #[cfg(feature = "failpoints")]
 use crate::partitions::Partitions;
-use crate::peer::{DialAttempt, Dialler, RemotePeer};
+use crate::peer::{DialAttempt, Dialler, RemotePeer, RemotePeers};
 use crate::quic::{client_config, endpoint_config};
 use crate::server_state::ServerState;
 use crate::socket::{InstrumentedSocket, TrafficCounters, enlarge_buffers};
@@ -47,8 +47,8 @@ const NO_FINGERPRINT: [u8; 32] = [0; 32];
 
 /// A UDP port, its connections, and the handler for incoming messages. Clones share the same transport.
 ///
-/// This node reaches peers over connections that it dials on demand, and peers reach it over connections that
-/// they dial. The transport shuts down when the last clone is dropped or [`PeerNet::close`] is called. A
+/// Connections are dialled on demand, and two nodes normally use one for both
+/// directions. The transport shuts down when the last clone is dropped or [`PeerNet::close`] is called. A
 /// handler that holds a clone keeps it alive until `close`.
 #[derive(Clone)]
 pub struct PeerNet {
@@ -70,7 +70,9 @@ struct PeerNetInner {
     /// The identity presented to nodes that have the same shared secret.
     shared_identity: OnceLock<NodeIdentity>,
     serving: OnceLock<()>,
-    peers: RwLock<HashMap<NodeId, Arc<RemotePeer>>>,
+    /// Set once the node serves. The accept loop owns it.
+    server: watch::Sender<Weak<ServerState>>,
+    peers: Arc<RemotePeers>,
     /// The accept loop, and one task for each outgoing connection.
     tasks: Mutex<Option<JoinSet<()>>>,
     /// The cluster threads are the runtime on which the port was opened.
@@ -138,7 +140,8 @@ impl PeerNet {
             member: watch::Sender::new(None),
             shared_identity: OnceLock::new(),
             serving: OnceLock::new(),
-            peers: RwLock::default(),
+            server: watch::Sender::default(),
+            peers: Arc::default(),
             tasks: Mutex::new(Some(JoinSet::new())),
             threads,
             udp,
@@ -163,6 +166,8 @@ impl PeerNet {
         udp.register_with(calls.active())
             .map_err(|error| TransportError::Bind { address: *address, reason: error.to_string() })?;
         self.inner.spawn(async move {
+            let mut turn_loop = JoinSet::new();
+            turn_loop.spawn_on(threads.clone().run_turns(), calls.active());
             loop {
                 sleep(TAKEOVER_INTERVAL).await;
                 threads.take_over();
@@ -201,7 +206,9 @@ impl PeerNet {
             Arc::clone(&self.inner.options),
             member_updates,
             self.threads().clone(),
+            Arc::clone(&self.inner.peers),
         ));
+        self.inner.server.send_replace(Arc::downgrade(&server));
         let endpoint = self.inner.endpoint()?;
         endpoint.set_server_config(Some(member.server.clone()));
         self.inner.spawn(run_accept_loop(endpoint, server))
@@ -246,8 +253,8 @@ impl PeerNet {
     }
 
     /// Sends a one-way message. Messages of one class to one peer arrive in order. If the connection breaks,
-    /// messages in flight are lost, but later ones may still arrive. Fails if the message cannot be queued
-    /// before the deadline.
+    /// messages in flight are lost, but later ones may still arrive. If it is replaced, later ones may overtake
+    /// them. Fails if the message cannot be queued before the deadline.
     ///
     /// # Cancel safety
     /// If the future is dropped, the message may or may not be sent.
@@ -264,6 +271,21 @@ impl PeerNet {
         let peer = self.peer(node);
         let link = peer.link(address, deadline, |dial| self.dial(&peer, dial)).await?;
         link.send(class, body, deadline).await
+    }
+
+    /// Like [`PeerNet::send`], but returns the message unless it can be queued at once.
+    pub fn try_send(
+        &self,
+        node: NodeId,
+        address: SocketAddr,
+        class: TrafficClass,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<(), Bytes> {
+        match self.peer(node).established_link(address) {
+            Some(link) if self.check_size(class, &body).is_ok() => link.try_send(class, body, deadline),
+            _ => Err(body),
+        }
     }
 
     /// Sends a request to any node of the token's cluster, over a separate connection without a client
@@ -284,6 +306,7 @@ impl PeerNet {
             config: client_config(config, options),
             fingerprint: NO_FINGERPRINT,
             server_name: join_name(token.cluster()),
+            server: None,
             options: Arc::clone(options),
             threads: self.threads().clone(),
         };
@@ -298,12 +321,20 @@ impl PeerNet {
         Ok((node, reply?))
     }
 
-    /// Removes a peer, closing its connection and failing the requests to it.
+    /// Removes a peer. Its connection closes after a moment, in which the peer can still get its replies.
     pub fn forget(&self, node: NodeId) {
-        let peer = self.inner.peers.write().remove(&node);
-        if let Some(peer) = peer {
+        let Some(peer) = self.inner.peers.0.write().remove(&node) else { return };
+        // Fails only if the transport has closed all connections.
+        let _ = self.inner.spawn(async move {
+            sleep(LINGER).await;
             peer.disconnect();
-        }
+        });
+    }
+
+    /// Returns the number of open connections, in both directions.
+    #[cfg(feature = "failpoints")]
+    pub fn connection_count(&self) -> usize {
+        self.inner.endpoint().map_or(0, |endpoint| endpoint.open_connections())
     }
 
     /// Simulates a network partition by dropping all packets to and from `address`.
@@ -338,7 +369,7 @@ impl PeerNet {
         if let Some(mut tasks) = tasks {
             tasks.shutdown().await;
         }
-        let peers = std::mem::take(&mut *self.inner.peers.write());
+        let peers = std::mem::take(&mut *self.inner.peers.0.write());
         for peer in peers.into_values() {
             peer.disconnect();
         }
@@ -360,12 +391,7 @@ impl PeerNet {
     }
 
     fn peer(&self, node: NodeId) -> Arc<RemotePeer> {
-        let peers = &self.inner.peers;
-        if let Some(peer) = peers.read().get(&node) {
-            return Arc::clone(peer);
-        }
-        let mut peers = peers.write();
-        Arc::clone(peers.entry(node).or_insert_with(|| Arc::new(RemotePeer::new(node, &self.inner.options))))
+        self.inner.peers.get_or_add(node, &self.inner.options)
     }
 
     fn dialler(&self, member: &MemberConfig, node: NodeId) -> Result<Dialler, TransportError> {
@@ -374,6 +400,7 @@ impl PeerNet {
             config: member.client.clone(),
             fingerprint: member.fingerprint,
             server_name: node_name(member.cluster, node),
+            server: (member.node < node).then(|| self.inner.server.subscribe()),
             options: Arc::clone(&self.inner.options),
             threads: self.threads().clone(),
         })

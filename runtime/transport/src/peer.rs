@@ -1,26 +1,43 @@
 //! The connection to one peer, which is dialled on demand and redialled with backoff.
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use parking_lot::RwLock;
 use quinn::{ClientConfig, Connection, Endpoint};
 use shardloom_sharding::ids::NodeId;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout_at;
 
 use crate::class::TrafficClass;
-use crate::connection::{PeerConnection, close_code, rejection_reason};
+use crate::connection::{CloseGuard, PeerConnection, close_code, rejection_reason, supports_offers};
 use crate::error::{Delivery, PeerTarget, TransportError};
-use crate::link::PeerLink;
+use crate::link::{LinkOrigin, PeerLink, release};
+use crate::offer::offer;
 use crate::options::PeerOptions;
+use crate::server_state::ServerState;
 use crate::threads::NodeThreads;
 use crate::tunnel::TUNNELS_MAX;
 
 /// A connection that breaks sooner than this counts as a failed dial, so that a peer that accepts and then
 /// rejects is not dialled in a tight loop.
 const STABLE_AFTER: Duration = Duration::from_secs(1);
+
+/// The peers that this node has contacted, or that have offered a connection.
+#[derive(Default)]
+pub(crate) struct RemotePeers(pub(crate) RwLock<BTreeMap<NodeId, Arc<RemotePeer>>>);
+
+impl RemotePeers {
+    pub(crate) fn get_or_add(&self, node: NodeId, options: &PeerOptions) -> Arc<RemotePeer> {
+        if let Some(peer) = self.0.read().get(&node) {
+            return Arc::clone(peer);
+        }
+        Arc::clone(self.0.write().entry(node).or_insert_with(|| Arc::new(RemotePeer::new(node, options))))
+    }
+}
 
 /// The connection state and in-flight limits for one peer.
 pub(crate) struct RemotePeer {
@@ -63,6 +80,8 @@ pub(crate) struct Dialler {
     /// The SHA-256 of the certificate that this node presents.
     pub(crate) fingerprint: [u8; 32],
     pub(crate) server_name: String,
+    /// Set if the connection is to be offered to the peer.
+    pub(crate) server: Option<watch::Receiver<Weak<ServerState>>>,
     pub(crate) options: Arc<PeerOptions>,
     pub(crate) threads: NodeThreads,
 }
@@ -117,10 +136,8 @@ impl RemotePeer {
         deadline: Instant,
         dial: impl Fn(DialAttempt) -> Result<(), TransportError>,
     ) -> Result<Arc<PeerLink>, TransportError> {
-        if let ConnectionState::Up(current_address, link) = &*self.state.borrow()
-            && *current_address == address
-        {
-            return Ok(Arc::clone(link));
+        if let Some(link) = self.established_link(address) {
+            return Ok(link);
         }
         let mut state = self.state.subscribe();
         let mut has_waited = false;
@@ -164,6 +181,40 @@ impl RemotePeer {
                 Ok(Err(_)) => return Err(TransportError::Closed),
                 Err(_) => return Err(TransportError::Deadline { delivery: Delivery::NotSent }),
             }
+        }
+    }
+
+    pub(crate) fn established_link(&self, address: SocketAddr) -> Option<Arc<PeerLink>> {
+        match &*self.state.borrow() {
+            ConnectionState::Up(current_address, link) if *current_address == address => {
+                Some(Arc::clone(link))
+            }
+            _ => None,
+        }
+    }
+
+    /// Switches to a connection that the peer has dialled from `address`, and runs until it ends. Does nothing if
+    /// this node is using another address.
+    pub(crate) async fn run_borrowed(&self, options: &PeerOptions, address: SocketAddr, link: PeerLink) {
+        let connection = link.conn.connection.clone();
+        let mut previous = ConnectionState::Idle;
+        let is_accepted = self.state.send_if_modified(|state| {
+            if let ConnectionState::Up(current, _)
+            | ConnectionState::Dialling(DialAttempt { address: current, .. }) = state
+                && *current != address
+            {
+                return false;
+            }
+            previous = std::mem::replace(state, ConnectionState::Up(address, Arc::new(link)));
+            true
+        });
+        let release_previous = async {
+            if let ConnectionState::Up(_, link) = previous {
+                release(link).await;
+            }
+        };
+        if is_accepted {
+            tokio::join!(self.run_link(options, connection, address, 0), release_previous);
         }
     }
 
@@ -211,7 +262,7 @@ impl RemotePeer {
         };
         match dial_result {
             Ok(connection) => {
-                let link = self.new_link(&dialler, connection.clone());
+                let (link, link_task) = self.new_link(&dialler, connection, address, failures);
                 let is_up = self.state.send_if_modified(|state| {
                     let is_wanted = is_current(state);
                     if is_wanted {
@@ -220,7 +271,7 @@ impl RemotePeer {
                     is_wanted
                 });
                 if is_up {
-                    self.run_link(&dialler.options, connection, address, failures).await;
+                    link_task.await;
                 }
             }
             Err(reason) => {
@@ -265,14 +316,31 @@ impl RemotePeer {
         });
     }
 
-    fn new_link(&self, dialler: &Dialler, connection: Connection) -> Arc<PeerLink> {
-        let conn = PeerConnection { connection, peer: PeerTarget::Node(self.node) };
-        Arc::new(PeerLink::new(
-            conn,
+    /// Returns the link for a dialled connection, and a future that runs until the connection ends.
+    fn new_link(
+        self: &Arc<Self>,
+        dialler: &Dialler,
+        connection: Connection,
+        address: SocketAddr,
+        failures: u32,
+    ) -> (Arc<PeerLink>, impl Future<Output = ()> + Send + use<>) {
+        let guard = Arc::new(CloseGuard(connection.clone()));
+        let weak_guard = Arc::downgrade(&guard);
+        let link = PeerLink::new(
+            PeerConnection { connection: connection.clone(), peer: PeerTarget::Node(self.node) },
+            LinkOrigin::Dialled { _guard: guard },
             dialler.fingerprint,
             Arc::clone(&dialler.options),
             dialler.threads.clone(),
-        ))
+        );
+        let peer = Arc::clone(self);
+        let options = Arc::clone(&dialler.options);
+        let server = dialler.server.clone().filter(|_| supports_offers(&connection));
+        let task = async move {
+            let share = async { offer(server?, peer.node, &connection, weak_guard).await };
+            tokio::join!(peer.run_link(&options, connection.clone(), address, failures), share);
+        };
+        (Arc::new(link), task)
     }
 
     fn down_state(
@@ -321,7 +389,7 @@ impl RemotePeer {
         while old_link.conn.connection.close_reason().is_none() {
             match dialler.dial(address, Instant::now() + dialler.options.connect_max).await {
                 Ok(connection) => {
-                    let link = self.new_link(dialler, connection.clone());
+                    let (link, link_task) = self.new_link(dialler, connection, address, 0);
                     let is_replaced = self.state.send_if_modified(|state| {
                         let is_current =
                             matches!(state, ConnectionState::Up(_, now) if Arc::ptr_eq(now, old_link));
@@ -330,9 +398,7 @@ impl RemotePeer {
                         }
                         is_current
                     });
-                    let (peer, options) = (Arc::clone(self), Arc::clone(&dialler.options));
-                    return is_replaced
-                        .then_some(async move { peer.run_link(&options, connection, address, 0).await });
+                    return is_replaced.then_some(link_task);
                 }
                 Err(reason) => {
                     tracing::debug!(

@@ -19,7 +19,7 @@ use crate::tunnel::TUNNELS_MAX;
 use crate::udp::MigratingUdpSocket;
 
 /// The number of streams that a peer may have open to this node: shared streams, large bodies and tunnels.
-const STREAMS_MAX: u32 = 128 + TUNNELS_MAX as u32;
+pub(crate) const STREAMS_MAX: u32 = 128 + TUNNELS_MAX as u32;
 /// The number of packets that a peer may receive before it must acknowledge them. Replies usually carry the
 /// acknowledgement, and a separate one costs as much as any other packet.
 const UNACKNOWLEDGED_MAX: u32 = 16;
@@ -38,8 +38,7 @@ pub(crate) fn endpoint_config(secret: [u8; 32]) -> EndpointConfig {
 pub(crate) fn client_config(crypto: QuicClientConfig, options: &PeerOptions) -> ClientConfig {
     let mut config = ClientConfig::new(Arc::new(crypto));
     let mut transport = transport_config(options);
-    // The dialling side also opens every stream. The peer's requests arrive over the connection that it
-    // dialled.
+    // The peer may open streams only after an offer.
     transport.max_concurrent_bidi_streams(VarInt::from_u32(0));
     transport.keep_alive_interval(Some(options.keep_alive));
     config.transport_config(Arc::new(transport));

@@ -12,6 +12,7 @@ use crate::class::TrafficClass;
 use crate::handler::PeerHandler;
 use crate::member::MemberConfig;
 use crate::options::PeerOptions;
+use crate::peer::RemotePeers;
 use crate::threads::NodeThreads;
 use crate::tunnel::TUNNELS_MAX;
 
@@ -29,6 +30,7 @@ pub(crate) struct ServerState {
     pub(crate) handler: Arc<dyn PeerHandler>,
     pub(crate) options: Arc<PeerOptions>,
     pub(crate) threads: NodeThreads,
+    pub(crate) remote_peers: Arc<RemotePeers>,
     /// Permits for running handlers, by class.
     pub(crate) handlers: [Arc<Semaphore>; TrafficClass::ALL.len()],
     /// Memory for bodies on dedicated streams, in KiB.
@@ -56,6 +58,7 @@ impl ServerState {
         options: Arc<PeerOptions>,
         member: watch::Receiver<Option<Arc<MemberConfig>>>,
         threads: NodeThreads,
+        remote_peers: Arc<RemotePeers>,
     ) -> ServerState {
         let semaphore = |count| Arc::new(Semaphore::new(count));
         ServerState {
@@ -70,7 +73,13 @@ impl ServerState {
             options,
             member,
             threads,
+            remote_peers,
         }
+    }
+
+    /// Returns the SHA-256 of the certificate that this node currently presents.
+    pub(crate) fn fingerprint(&self) -> Option<[u8; 32]> {
+        self.member.borrow().as_ref().map(|member| member.fingerprint)
     }
 
     /// Completes when the certificate that the peer was admitted with is no longer trusted.

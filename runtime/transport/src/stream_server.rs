@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
@@ -22,7 +23,7 @@ use crate::frame::{FrameBatch, FrameError, FrameHeader, FrameKind};
 use crate::handler::IncomingMessage;
 use crate::reader::{FrameReadError, FrameReader};
 use crate::server_state::ServerState;
-use crate::threads::yield_shared;
+use crate::turn::Phase;
 
 /// Log filters refer to this target, so it does not follow the module path.
 const LOG_TARGET: &str = "shardloom_transport::serving";
@@ -37,6 +38,8 @@ const FRAMES_PER_READ_MAX: usize = 256;
 pub(crate) struct IncomingPeer {
     pub(crate) from: Option<NodeId>,
     pub(crate) address: SocketAddr,
+    /// The SHA-256 of the certificate that this node presented, unless it dialled the connection.
+    pub(crate) local_fingerprint: Option<[u8; 32]>,
     in_flight: [Arc<Semaphore>; TrafficClass::ALL.len()],
     /// Whether each class's shared stream is open. A connection may have only one per class, which limits the
     /// memory that it can claim.
@@ -68,11 +71,12 @@ impl IncomingPeer {
     pub(crate) fn new(
         from: Option<NodeId>,
         address: SocketAddr,
+        local_fingerprint: Option<[u8; 32]>,
         options: &crate::PeerOptions,
     ) -> IncomingPeer {
         let in_flight =
             TrafficClass::ALL.map(|class| Arc::new(Semaphore::new(options.limits(class).in_flight_max)));
-        IncomingPeer { from, address, in_flight, shared: Default::default() }
+        IncomingPeer { from, address, local_fingerprint, in_flight, shared: Default::default() }
     }
 
     fn try_acquire_permits(&self, server: &ServerState, class: TrafficClass) -> Option<RequestPermits> {
@@ -104,24 +108,24 @@ pub(crate) async fn serve_shared(
     let (handlers, cancel_handles) = (JoinSet::new(), HashMap::new());
     let mut stream =
         SharedStream { gate: server, caller, class, handlers, cancel_handles, batch: FrameBatch::default() };
+    let mut send_phase = pin!(server.threads.wait_for(Phase::Send));
     let result = loop {
         tokio::select! {
-            Some(handled) = stream.handlers.join_next() => stream.finish_handler(handled),
-            frame = reader.frame() => match frame {
-                Ok(Some((header, body))) => {
-                    let first = stream.handle_frame(header, body).await;
-                    let mut turn = first;
-                    for _ in 1..FRAMES_PER_READ_MAX {
-                        if turn.is_err() {
-                            break;
-                        }
-                        match reader.buffered_frame() {
-                            Ok(Some((header, body))) => turn = stream.handle_frame(header, body).await,
-                            Ok(None) => break,
-                            Err(error) => turn = Err(error),
-                        }
-                    }
-                    if let Err(error) = turn {
+            biased;
+            () = &mut send_phase, if stream.batch.len() > 0 => {
+                send_phase.set(server.threads.wait_for(Phase::Send));
+                let writes = stream.batch.writes();
+                if send.write_all_chunks(writes).await.is_err() {
+                    break Ok(());
+                }
+                writes.clear();
+            }
+            Some(handled) = stream.handlers.join_next(), if stream.batch_has_capacity() => {
+                stream.finish_handler(handled);
+            }
+            frame = reader.frame(), if stream.batch_has_capacity() => match frame {
+                Ok(Some(frame)) => {
+                    if let Err(error) = stream.handle_frames(frame, &mut reader).await {
                         break Err(error);
                     }
                 }
@@ -129,22 +133,10 @@ pub(crate) async fn serve_shared(
                 Err(FrameReadError::Frame(error)) => break Err(error),
             },
         }
-        if stream.batch.len() > 0 {
-            // Yield as the client side does, so that more replies can become ready and share the same
-            // packets.
-            yield_shared().await;
-        }
         while stream.batch_has_capacity()
             && let Some(handled) = stream.handlers.try_join_next()
         {
             stream.finish_handler(handled);
-        }
-        if stream.batch.len() > 0 {
-            let writes = stream.batch.writes();
-            if send.write_all_chunks(writes).await.is_err() {
-                break Ok(());
-            }
-            writes.clear();
         }
     };
     // Running handlers continue until they finish or reach their deadlines. Their replies are discarded.
@@ -164,14 +156,37 @@ struct SharedStream<'a> {
 }
 
 impl SharedStream<'_> {
-    async fn handle_frame(&mut self, header: FrameHeader, body: Bytes) -> Result<(), FrameError> {
-        let deadline = request_deadline(self.gate, self.class, &header);
+    /// Handles a frame, and those that have arrived with it.
+    async fn handle_frames(
+        &mut self,
+        (header, body): (FrameHeader, Bytes),
+        reader: &mut FrameReader,
+    ) -> Result<(), FrameError> {
+        let now = Instant::now();
+        self.handle_frame(header, body, now).await?;
+        for _ in 1..FRAMES_PER_READ_MAX {
+            let Some((header, body)) = reader.buffered_frame()? else { break };
+            self.handle_frame(header, body, now).await?;
+        }
+        Ok(())
+    }
+
+    async fn handle_frame(
+        &mut self,
+        header: FrameHeader,
+        body: Bytes,
+        now: Instant,
+    ) -> Result<(), FrameError> {
+        let deadline = now + request_timeout(self.gate, self.class, &header);
         let incoming = self.caller.incoming(self.class, deadline, body);
         match header.kind {
             FrameKind::OneWay => {
                 let handler = &self.gate.handler;
                 let delivery = AssertUnwindSafe(async { handler.deliver(incoming).await }).catch_unwind();
-                match timeout_at(delivery_deadline(self.gate, self.class).into(), delivery).await {
+                // A late message is still delivered, to preserve the order, but a stuck handler must not
+                // block the stream.
+                let stuck_at = now + self.gate.options.limits(self.class).handling_max;
+                match timeout_at(stuck_at.into(), delivery).await {
                     Ok(Ok(())) => {}
                     Ok(Err(_)) => {
                         tracing::error!(target: LOG_TARGET, class = %self.class, "the handler of a one-way message panicked")
@@ -280,7 +295,7 @@ pub(crate) async fn serve_dedicated(
         Ok(Err(FrameReadError::Frame(error))) => return Err(error),
         Ok(Ok(None) | Err(FrameReadError::Stream(_) | FrameReadError::Truncated)) | Err(_) => return Ok(()),
     };
-    let deadline = request_deadline(server, class, &header);
+    let deadline = Instant::now() + request_timeout(server, class, &header);
     let response = async {
         let Some(_permits) = caller.try_acquire_permits(server, class) else {
             return Ok(Some((FrameKind::Overloaded, Bytes::new())));
@@ -355,13 +370,6 @@ fn check_size(server: &ServerState, class: TrafficClass, reply: &mut ReplyFrame)
     }
 }
 
-fn request_deadline(server: &ServerState, class: TrafficClass, header: &FrameHeader) -> Instant {
-    let requested_timeout = Duration::from_millis(u64::from(header.deadline_ms));
-    Instant::now() + requested_timeout.min(server.options.limits(class).handling_max)
-}
-
-/// Returns the deadline for handling a one-way message. The message is delivered however late it arrives, to
-/// preserve ordering, but a stuck handler must not block the stream.
-fn delivery_deadline(server: &ServerState, class: TrafficClass) -> Instant {
-    Instant::now() + server.options.limits(class).handling_max
+fn request_timeout(server: &ServerState, class: TrafficClass, header: &FrameHeader) -> Duration {
+    Duration::from_millis(u64::from(header.deadline_ms)).min(server.options.limits(class).handling_max)
 }

@@ -1,12 +1,13 @@
 //! Decides which threads run the transport's tasks.
 //!
 //! A node has dedicated cluster threads, so that it stays responsive to its peers however busy its calls are.
-//! But a write passes through a dozen tasks, and waking another thread costs more than running most of them.
+//! But a write passes through several tasks, and waking another thread costs more than running most of them.
 //! So these tasks are *shared*: a task woken on a cluster thread runs there, and a task woken anywhere else
 //! runs on a call thread. The cluster threads take over any task that the call threads have left waiting for
 //! a whole [`TAKEOVER_INTERVAL`], along with the tasks that it wakes.
 //!
-//! A shared task is one future behind a lock, polled by two tokio tasks, one on each kind of thread.
+//! A shared task is one future behind a lock. The [turn loop](crate::turn) polls it on the call threads, and a
+//! tokio task of its own polls it on the cluster threads. So one slow task does not stall the others for long.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -17,13 +18,15 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures::FutureExt;
-use futures::future::{BoxFuture, poll_fn};
+use futures::future::BoxFuture;
 use futures::task::AtomicWaker;
 use shardloom_threads::{CallThreads, run_on_call_threads};
 use tokio::runtime::Handle;
 use tokio::task::JoinSet;
+use tokio::task::coop::unconstrained;
 
 use crate::class::TrafficClass;
+use crate::turn::{Phase, TurnLoop, TurnTask};
 
 /// The interval between checks for waiting shared tasks and packets. They wait for a call thread for at most
 /// twice this time. A heartbeat, sent every 100 ms, incurs this wait once on each node.
@@ -32,16 +35,6 @@ pub(crate) const TAKEOVER_INTERVAL: Duration = Duration::from_millis(10);
 thread_local! {
     /// Whether this is a cluster thread.
     static IS_CLUSTER_THREAD: Cell<bool> = const { Cell::new(false) };
-    /// Whether the shared task that this thread is polling has called [`yield_shared`].
-    static HAS_YIELDED: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Yields to the other ready tasks and the I/O driver. Shared tasks must use this instead of tokio's
-/// `yield_now`, which wakes a task only when its thread next runs out of work. The cluster threads would not
-/// see that the task is waiting, so a blocked call thread would stall it.
-pub async fn yield_shared() {
-    HAS_YIELDED.set(true);
-    tokio::task::yield_now().await;
 }
 
 pub(crate) fn is_cluster_thread() -> bool {
@@ -58,11 +51,17 @@ struct NodeThreadsInner {
     /// Until this is set, everything runs on the cluster threads.
     calls: OnceLock<CallThreads>,
     shared: Mutex<Vec<Weak<SharedWakers>>>,
+    turn: TurnLoop,
 }
 
 impl NodeThreads {
     pub(crate) fn new(cluster: Handle) -> NodeThreads {
-        NodeThreads(Arc::new(NodeThreadsInner { cluster, calls: OnceLock::new(), shared: Mutex::default() }))
+        NodeThreads(Arc::new(NodeThreadsInner {
+            cluster,
+            calls: OnceLock::new(),
+            shared: Mutex::default(),
+            turn: TurnLoop::default(),
+        }))
     }
 
     /// Returns the cluster threads.
@@ -76,9 +75,22 @@ impl NodeThreads {
     }
 
     /// Sets the call threads, and returns false if they were already set. From then on,
-    /// [`NodeThreads::take_over`] must be called periodically.
+    /// [`NodeThreads::run_turns`] must run there, and [`NodeThreads::take_over`] must be called periodically.
     pub(crate) fn set_calls(&self, calls: CallThreads) -> bool {
         self.0.calls.set(calls).is_ok()
+    }
+
+    /// Runs the turn loop. Must be polled on the call threads.
+    pub(crate) async fn run_turns(self) {
+        // A task that ran out of tokio's budget would be woken only when its call thread is idle, and the cluster
+        // threads would not see it waiting. The loop has limits of its own.
+        run_on_call_threads(unconstrained(async move { self.0.turn.run(self.cluster()).await })).await;
+    }
+
+    /// Lets other work run until the current turn reaches `phase`. Shared tasks must use this instead of
+    /// tokio's `yield_now`, which would stall with a blocked call thread.
+    pub async fn wait_for(&self, phase: Phase) {
+        self.0.turn.wait_for(phase).await;
     }
 
     /// Spawns a shared task, which must keep each poll short. Its timers and the tasks that it spawns belong
@@ -121,19 +133,29 @@ impl NodeThreads {
         &self,
         task: F,
     ) -> impl Future<Output = T> + Send + 'static + use<T, F> {
-        let wakers = Arc::new(SharedWakers { is_woken: AtomicBool::new(true), ..SharedWakers::default() });
+        let stage = Mutex::new(TaskStage::Running(AssertUnwindSafe(task).catch_unwind().boxed()));
+        let task = Arc::new_cyclic(|task: &Weak<SharedTask<T>>| {
+            let wakers = Arc::new(SharedWakers {
+                is_woken: AtomicBool::new(true),
+                is_scheduled: AtomicBool::new(false),
+                is_overdue: AtomicBool::new(false),
+                cluster_side: AtomicWaker::new(),
+                task: task.clone(),
+                threads: self.clone(),
+            });
+            SharedTask { waker: Waker::from(Arc::clone(&wakers)), wakers, stage }
+        });
         let mut shared = self.0.shared.lock().unwrap_or_else(PoisonError::into_inner);
         shared.retain(|wakers| wakers.strong_count() > 0);
-        shared.push(Arc::downgrade(&wakers));
-        let stage = Mutex::new(TaskStage::Running(AssertUnwindSafe(task).catch_unwind().boxed()));
-        let task = Arc::new(SharedTask { waker: Waker::from(Arc::clone(&wakers)), wakers, stage });
-        ClusterSide { task, threads: self.clone(), call_side: JoinSet::new() }
+        shared.push(Arc::downgrade(&task.wakers));
+        ClusterSide { task }
     }
 
     /// Takes over the shared tasks that were already waiting at the previous check. Must be called on a
     /// cluster thread.
     pub(crate) fn take_over(&self) {
         IS_CLUSTER_THREAD.set(true);
+        self.0.turn.take_over();
         let shared = self.0.shared.lock().unwrap_or_else(PoisonError::into_inner);
         for wakers in shared.iter().filter_map(Weak::upgrade) {
             if wakers.is_woken.load(Ordering::SeqCst) && wakers.is_overdue.swap(true, Ordering::Relaxed) {
@@ -144,16 +166,17 @@ impl NodeThreads {
 }
 
 /// The wakers of the two sides of a shared task.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct SharedWakers {
-    /// Whether the task has been woken or has yielded since its last poll started.
+    /// Whether the task has been woken since its last poll started.
     is_woken: AtomicBool,
+    /// Whether the turn loop has the task in its list.
+    is_scheduled: AtomicBool,
     /// Whether a check has found the task waiting since the call threads last polled it.
     is_overdue: AtomicBool,
     cluster_side: AtomicWaker,
-    call_side: AtomicWaker,
-    /// Whether the call threads have polled their side yet.
-    has_call_side: AtomicBool,
+    task: Weak<dyn TurnTask>,
+    threads: NodeThreads,
 }
 
 impl Wake for SharedWakers {
@@ -163,10 +186,10 @@ impl Wake for SharedWakers {
 
     fn wake_by_ref(self: &Arc<Self>) {
         self.is_woken.store(true, Ordering::SeqCst);
-        if IS_CLUSTER_THREAD.get() || !self.has_call_side.load(Ordering::Relaxed) {
+        if IS_CLUSTER_THREAD.get() || self.threads.0.calls.get().is_none() {
             self.cluster_side.wake();
-        } else {
-            self.call_side.wake();
+        } else if !self.is_scheduled.swap(true, Ordering::SeqCst) {
+            self.threads.0.turn.schedule(self.task.clone());
         }
     }
 }
@@ -193,7 +216,6 @@ impl<T> SharedTask<T> {
         // task was woken.
         fence(Ordering::SeqCst);
         let Ok(mut stage) = self.stage.try_lock() else { return false };
-        HAS_YIELDED.set(false);
         if let TaskStage::Running(future) = &mut *stage
             && self.wakers.is_woken.swap(false, Ordering::SeqCst)
             && let Poll::Ready(result) = future.as_mut().poll(&mut Context::from_waker(&self.waker))
@@ -205,9 +227,6 @@ impl<T> SharedTask<T> {
         fence(Ordering::SeqCst);
         if !is_finished && self.wakers.is_woken.load(Ordering::SeqCst) {
             self.waker.wake_by_ref();
-        } else if HAS_YIELDED.get() {
-            // tokio wakes the task later. Until then, it can be taken over.
-            self.wakers.is_woken.store(true, Ordering::SeqCst);
         }
         is_finished
     }
@@ -216,41 +235,30 @@ impl<T> SharedTask<T> {
     fn take(&self) -> TaskStage<T> {
         std::mem::replace(&mut self.stage.lock().unwrap_or_else(PoisonError::into_inner), TaskStage::Consumed)
     }
+}
 
-    /// Polls the future on the call threads until it finishes.
-    async fn run_call_side(self: Arc<Self>, cluster: Handle) {
-        poll_fn(|context| {
-            self.wakers.call_side.register(context.waker());
-            self.wakers.has_call_side.store(true, Ordering::Relaxed);
-            self.wakers.is_overdue.store(false, Ordering::Relaxed);
-            let _entered = cluster.enter();
-            if self.poll() { Poll::Ready(()) } else { Poll::Pending }
-        })
-        .await;
-        self.wakers.cluster_side.wake();
+impl<T: Send> TurnTask for SharedTask<T> {
+    fn poll_in_turn(&self) {
+        self.wakers.is_scheduled.store(false, Ordering::SeqCst);
+        self.wakers.is_overdue.store(false, Ordering::Relaxed);
+        if self.poll() {
+            self.wakers.cluster_side.wake();
+        }
     }
 }
 
 /// The cluster threads' side of a shared task, which owns the task.
 struct ClusterSide<T> {
     task: Arc<SharedTask<T>>,
-    threads: NodeThreads,
-    call_side: JoinSet<()>,
 }
 
 impl<T: Send + 'static> Future for ClusterSide<T> {
     type Output = T;
 
     fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<T> {
-        let ClusterSide { task, threads, call_side } = self.get_mut();
+        let task = &self.task;
         IS_CLUSTER_THREAD.set(true);
         task.wakers.cluster_side.register(context.waker());
-        if let Some(calls) = threads.calls().filter(|_| call_side.is_empty()) {
-            call_side.spawn_on(
-                run_on_call_threads(Arc::clone(task).run_call_side(threads.cluster().clone())),
-                calls,
-            );
-        }
         if !task.poll() {
             return Poll::Pending;
         }

@@ -35,8 +35,12 @@ use crate::token::JoinToken;
 /// The protocol name and version in the handshake, so that an incompatible node is rejected before it sends
 /// any data.
 const ALPN: &[u8] = b"shardloom/1";
-/// The protocol version that supports cancel frames. Both ends prefer it, but older builds only know `ALPN`.
+/// The protocol version that supports cancel frames.
 pub(crate) const ALPN_WITH_CANCEL: &[u8] = b"shardloom/1.1";
+/// The protocol version in which both ends can also [share a connection](crate::offer).
+pub(crate) const ALPN_WITH_OFFERS: &[u8] = b"shardloom/1.2";
+/// All versions, in order of preference.
+const ALPN_VERSIONS: [&[u8]; 3] = [ALPN_WITH_OFFERS, ALPN_WITH_CANCEL, ALPN];
 
 /// Returns a fixed time within every certificate's validity period (January 2027), used instead of the wall
 /// clock. See `ca`.
@@ -84,7 +88,7 @@ pub(crate) fn member_server(
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = vec![ALPN_WITH_CANCEL.to_vec(), ALPN.to_vec()];
+    config.alpn_protocols = ALPN_VERSIONS.map(<[u8]>::to_vec).into();
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     QuicServerConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
@@ -146,7 +150,7 @@ fn client_builder(
 }
 
 fn finish_client(mut config: ClientConfig) -> Result<QuicClientConfig, Error> {
-    config.alpn_protocols = vec![ALPN_WITH_CANCEL.to_vec(), ALPN.to_vec()];
+    config.alpn_protocols = ALPN_VERSIONS.map(<[u8]>::to_vec).into();
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
     QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))

@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use futures::future::BoxFuture;
 use quinn::{RecvStream, SendStream};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::sync::{OwnedSemaphorePermit, watch};
 
 /// The limit on concurrent tunnels to one peer. Each may have a mebibyte in flight that the peer has not
 /// read.
@@ -20,11 +20,18 @@ pub struct Tunnel {
     receive: RecvStream,
     send: SendStream,
     _permit: OwnedSemaphorePermit,
+    /// Counts the tunnel on the link that opened it.
+    _link: Option<watch::Receiver<()>>,
 }
 
 impl Tunnel {
-    pub(crate) fn new(receive: RecvStream, send: SendStream, permit: OwnedSemaphorePermit) -> Tunnel {
-        Tunnel { receive, send, _permit: permit }
+    pub(crate) fn new(
+        receive: RecvStream,
+        send: SendStream,
+        permit: OwnedSemaphorePermit,
+        link: Option<watch::Receiver<()>>,
+    ) -> Tunnel {
+        Tunnel { receive, send, _permit: permit, _link: link }
     }
 
     /// Completes when the peer stops reading or disconnects.

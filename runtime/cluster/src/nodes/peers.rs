@@ -157,6 +157,20 @@ impl Peers {
         Ok(send_result.inspect_err(|error| self.record_failure(node, error))?)
     }
 
+    /// Like [`Peers::send`], but returns the message unless it can be queued at once.
+    pub fn try_send(
+        &self,
+        node: NodeId,
+        class: TrafficClass,
+        body: Bytes,
+        deadline: Instant,
+    ) -> Result<(), Bytes> {
+        let Some(address) = self.lock_addresses().get(&node).and_then(PeerAddresses::address) else {
+            return Err(body);
+        };
+        self.net.try_send(node, address, class, body, deadline)
+    }
+
     async fn locate(&self, node: NodeId) -> Result<SocketAddr, PeerError> {
         let names = {
             let addresses = self.lock_addresses();

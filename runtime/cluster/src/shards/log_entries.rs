@@ -22,6 +22,10 @@ pub(crate) const VERSION: u8 = 1;
 const KIND_BARRIER: u8 = 0;
 const KIND_BATCH: u8 = 1;
 const HEADER_BYTES: usize = 11;
+/// The size of an allocation that entries share. One entry that is still in use keeps all of it.
+const SHARED_BUFFER_BYTES: usize = 4 << 10;
+/// The largest entry that shares an allocation, and so the most that is wasted at its end.
+const SHARED_ENTRY_BYTES_MAX: usize = 512;
 
 /// An error reading a shard log.
 #[derive(Debug, thiserror::Error)]
@@ -90,16 +94,27 @@ impl From<LoggedEntry> for Entry {
     }
 }
 
-pub(crate) fn encode(entry: &Entry) -> Bytes {
+/// Encodes an entry. Small entries share the allocations of `buffer`, because the log's cache evicts them in
+/// order anyway.
+pub(crate) fn encode(entry: &Entry, buffer: &mut BytesMut) -> Bytes {
     let (kind, batch): (u8, &[u8]) = match &entry.body {
         EntryBody::Barrier => (KIND_BARRIER, &[]),
         EntryBody::Batch(batch) => (KIND_BATCH, batch),
     };
-    let mut bytes = BytesMut::with_capacity(HEADER_BYTES + batch.len());
+    let entry_bytes = HEADER_BYTES + batch.len();
+    let bytes = match entry_bytes {
+        ..=SHARED_ENTRY_BYTES_MAX => {
+            if buffer.capacity() < entry_bytes {
+                *buffer = BytesMut::with_capacity(SHARED_BUFFER_BYTES);
+            }
+            buffer
+        }
+        _ => &mut BytesMut::with_capacity(entry_bytes),
+    };
     bytes.put_slice(&[MAGIC, VERSION, kind]);
     bytes.put_u64_le(entry.stamp.0);
     bytes.put_slice(batch);
-    bytes.freeze()
+    bytes.split().freeze()
 }
 
 /// Decodes an entry's stamp and batch.
@@ -120,11 +135,14 @@ mod tests {
     #[test]
     fn entry_encoding_is_stable() {
         let barrier = Entry { stamp: Epoch(0x0102), body: EntryBody::Barrier };
-        assert_eq!(&encode(&barrier)[..], b"E\x01\x00\x02\x01\0\0\0\0\0\0");
+        assert_eq!(&encode(&barrier, &mut BytesMut::new())[..], b"E\x01\x00\x02\x01\0\0\0\0\0\0");
         let batch = Entry { stamp: Epoch(3), body: EntryBody::Batch(Arc::from(&b"xy"[..])) };
-        assert_eq!(&encode(&batch)[..], b"E\x01\x01\x03\0\0\0\0\0\0\0xy");
-        assert_eq!(decode(&encode(&barrier)), Some((Epoch(0x0102), None)));
-        assert_eq!(decode(&encode(&batch)), Some((Epoch(3), Some(Bytes::from_static(b"xy")))));
+        assert_eq!(&encode(&batch, &mut BytesMut::new())[..], b"E\x01\x01\x03\0\0\0\0\0\0\0xy");
+        assert_eq!(decode(&encode(&barrier, &mut BytesMut::new())), Some((Epoch(0x0102), None)));
+        assert_eq!(
+            decode(&encode(&batch, &mut BytesMut::new())),
+            Some((Epoch(3), Some(Bytes::from_static(b"xy"))))
+        );
         for bad in
             [&b""[..], b"E\x01\x00", b"E\x02\x00\x02\x01\0\0\0\0\0\0", b"E\x01\x00\x02\x01\0\0\0\0\0\0x"]
         {

@@ -12,6 +12,8 @@
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::{Duration, UNIX_EPOCH};
 
+use shardloom_sharding::protocol::timing::Time;
+
 use crate::clock;
 
 /// The smallest jump that counts as a pause. A smaller one may be the delay between reading the two clocks.
@@ -30,17 +32,23 @@ impl Default for PauseDetector {
     }
 }
 
-/// Returns how far the wall clock is ahead of the monotonic clock, in nanoseconds.
-fn wall_offset_ns() -> i64 {
+/// Returns the monotonic time, and how far the wall clock is ahead of it in nanoseconds.
+fn read_clocks() -> (Time, i64) {
     // In this order, preemption between the two reads makes the wall clock look slower, never faster.
     let wall = UNIX_EPOCH.elapsed().map_or(0, |time| time.as_nanos() as i64);
-    wall.saturating_sub_unsigned(clock::now().0)
+    let now = clock::now();
+    (now, wall.saturating_sub_unsigned(now.0))
+}
+
+fn wall_offset_ns() -> i64 {
+    read_clocks().1
 }
 
 impl PauseDetector {
-    /// Returns the pause time that the lease does not account for yet.
-    pub(crate) fn unaccounted(&self) -> Duration {
-        self.unaccounted_at(wall_offset_ns())
+    /// Returns the monotonic time, and the pause time that the lease does not account for yet.
+    pub(crate) fn read(&self) -> (Time, Duration) {
+        let (now, offset_ns) = read_clocks();
+        (now, self.unaccounted_at(offset_ns))
     }
 
     fn unaccounted_at(&self, offset_ns: i64) -> Duration {
@@ -101,6 +109,6 @@ mod tests {
     fn steady_clocks_show_no_pause() {
         let clocks = PauseDetector::default();
         clocks.rebase();
-        assert_eq!(clocks.unaccounted(), Duration::ZERO);
+        assert_eq!(clocks.read().1, Duration::ZERO);
     }
 }

@@ -16,7 +16,6 @@ use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::protocol::timing::Time;
 use tokio::sync::{Notify, watch};
 
-use crate::clock;
 use crate::mutation::Mutation;
 use crate::shards::pause_detector::PauseDetector;
 
@@ -104,7 +103,8 @@ impl ServingTable {
 
     /// Returns whether the lease is live according to both of the machine's clocks.
     pub fn lease_live(&self) -> bool {
-        clock::now() + self.pause_detector.unaccounted() < self.lease_until()
+        let (now, pause) = self.pause_detector.read();
+        now + pause < self.lease_until()
     }
 
     /// Returns the detector for machine pauses that the lease does not account for yet. It must be polled on
@@ -231,6 +231,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
+    use crate::clock;
 
     fn table() -> Arc<ServingTable> {
         let table = Arc::new(ServingTable::default());

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use bytes::BytesMut;
 use shardloom_protocol::batch::LoggedBatch;
 use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
 use shardloom_sharding::protocol::log::LogIndex;
 use shardloom_sharding::protocol::messages::{Entry, EntryBody};
+use shardloom_sharding::protocol::node::AppendRange;
 use shardloom_sharding::protocol::record::{Record as CoreRecord, StoredShard, StoredState};
 use shardloom_store::{LogId, Record, Wal};
 
@@ -33,6 +35,10 @@ pub struct ShardLogs {
     unflushed: Arc<Unflushed>,
     /// State copies that become unused once the last translated records are durable.
     garbage: Vec<StateCopy>,
+    /// The appends among the last translated records, sorted by shard, each with its preceding entry.
+    fresh: Vec<(ShardId, Tail, Vec<Entry>)>,
+    /// Space for encoding the next entries.
+    buffer: BytesMut,
 }
 
 impl ShardLogs {
@@ -45,7 +51,17 @@ impl ShardLogs {
     ) -> Result<(ShardLogs, Vec<StoredShard>), ShardLogError> {
         let reader = ShardLogReader::new(wal.clone());
         let (last, garbage) = (BTreeMap::new(), Vec::new());
-        let mut logs = ShardLogs { wal, reader, seals, last, state, unflushed, garbage };
+        let mut logs = ShardLogs {
+            wal,
+            reader,
+            seals,
+            last,
+            state,
+            unflushed,
+            garbage,
+            fresh: Vec::new(),
+            buffer: BytesMut::new(),
+        };
         let mut stored_shards = Vec::new();
         for shard in logs.seals.shards() {
             let applied = logs.state.current(shard).meta.applied;
@@ -124,6 +140,21 @@ impl ShardLogs {
         if first > last { Ok(Vec::new()) } else { self.reader.read(shard, first, last, bytes_max) }
     }
 
+    /// Returns the entries of a range, if its owner has just appended exactly those. This saves reading them
+    /// back for each follower.
+    pub(crate) fn fresh_entries(&self, range: &AppendRange) -> Option<&[Entry]> {
+        let index = self.fresh.binary_search_by_key(&range.shard.shard, |(shard, ..)| *shard).ok()?;
+        let (_, previous, entries) = &self.fresh[index];
+        let is_match = *previous == range.previous
+            && previous.position.0 + entries.len() as u64 == range.last.0
+            && entries.last()?.stamp == range.shard.epoch;
+        is_match.then_some(entries)
+    }
+
+    pub(crate) fn forget_fresh(&mut self) {
+        self.fresh.clear();
+    }
+
     /// Returns whether the entries `first..=last` take more than `bytes`, without reading them.
     pub(crate) fn exceeds(&self, shard: ShardId, first: Position, last: Position, bytes: usize) -> bool {
         self.wal.exceeds(LogId::shard(shard), first.0..last.0 + 1, bytes)
@@ -133,13 +164,15 @@ impl ShardLogs {
     /// order. Submit them immediately, because the next call depends on them. Fails if the core installs a
     /// snapshot that has not arrived.
     pub(crate) fn translate(&mut self, records: Vec<CoreRecord>) -> Result<Vec<Vec<Record>>, StateError> {
-        let (mut submissions, mut out, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let (mut submissions, mut out, mut bytes) = (Vec::new(), Vec::with_capacity(records.len()), 0);
+        self.forget_fresh();
         for record in records {
             let start_index = out.len();
             match record {
                 CoreRecord::Seal { epoch, shards } => self.seals.seal(epoch, &shards, &mut out),
                 CoreRecord::Append { shard, previous, entries } => {
                     self.append(shard, previous, &entries, &mut out);
+                    self.fresh.push((shard, previous, entries));
                 }
                 CoreRecord::Truncate { shard, base } => {
                     out.push(Record::Purge { log: LogId::shard(shard), upto: base.position.0 });
@@ -176,6 +209,7 @@ impl ShardLogs {
                 bytes = 0;
             }
         }
+        self.fresh.sort_unstable_by_key(|(shard, ..)| *shard);
         submissions.push(out);
         submissions.retain(|records| !records.is_empty());
         Ok(submissions)
@@ -203,7 +237,7 @@ impl ShardLogs {
             {
                 self.unflushed.record_freed(shard, position, freed_bytes);
             }
-            let payload = log_entries::encode(entry);
+            let payload = log_entries::encode(entry, &mut self.buffer);
             bytes += payload.len();
             out.push(Record::Append { log, index: position.0, payload });
         }

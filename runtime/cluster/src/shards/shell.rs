@@ -334,18 +334,18 @@ impl Shell {
     }
 
     fn node_step(&mut self, event: NodeEvent) {
-        self.check_machine_pause();
+        let now = self.check_machine_pause();
         let applied = self.parts.applied.read();
         if let Some(state) = &applied.control {
-            self.parts.node.step(clock::now(), &state.shards, event, &mut self.node_commands);
+            self.parts.node.step(now, &state.shards, event, &mut self.node_commands);
         }
     }
 
     fn leader_step(&mut self, event: LeaderEvent) {
-        self.check_machine_pause();
+        let now = self.check_machine_pause();
         let applied = self.parts.applied.read();
         if let Some(state) = &applied.control {
-            self.parts.leader.step(clock::now(), &state.shards, event, &mut self.leader_commands);
+            self.parts.leader.step(now, &state.shards, event, &mut self.leader_commands);
         }
     }
 
@@ -370,14 +370,17 @@ impl Shell {
         let mut woken = false;
         loop {
             let leader_commands = std::mem::take(&mut self.leader_commands);
-            let node_commands = std::mem::take(&mut self.node_commands);
+            let mut node_commands = std::mem::take(&mut self.node_commands);
             let idle = leader_commands.is_empty() && node_commands.is_empty() && self.loopback.is_empty();
             for command in leader_commands {
                 self.execute_leader_command(command);
             }
-            for command in node_commands {
+            for command in node_commands.drain(..) {
                 woken |= self.execute_node_command(command).await?;
             }
+            // Keep the buffer for the next step.
+            node_commands.append(&mut self.node_commands);
+            self.node_commands = node_commands;
             while let Some(message) = self.loopback.pop_front() {
                 let me = self.parts.me;
                 self.deliver(me, message);
@@ -389,6 +392,7 @@ impl Shell {
         if woken {
             self.parts.serving.notify_changed();
         }
+        self.parts.logs.forget_fresh();
         self.open_states();
         Ok(())
     }

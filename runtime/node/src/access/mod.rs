@@ -272,6 +272,7 @@ pub fn check_access<T: Protected>(
         (_, Identity::PreAuthorized(name)) => {
             name.clone().map_or(Principal::Anonymous, Principal::PreAuthorized)
         }
+        (AccessPolicy::Open, Identity::Client(Credentials::Nothing)) => Principal::Anonymous,
         (AccessPolicy::Open, Identity::Client(credentials)) => {
             holder(credentials).map_or(Principal::Anonymous, token_principal)
         }

@@ -7,6 +7,7 @@ use shardloom_cluster::shards::state::limits::REPLY_STORED_BYTES_MAX;
 use shardloom_host::{BODY_BUFFER_BYTES_MAX, CallError, Failure, InstantiateError, LimitHit, Reply};
 use shardloom_objects::replies::IdempotencyStatus;
 use shardloom_protocol::call::{CallReply, Executed, GuestFailure, GuestReply, ReplySource};
+use shardloom_protocol::envelope;
 use shardloom_protocol::trailers;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 
@@ -175,7 +176,7 @@ pub fn encode_for_log(reply: &GuestReply) -> Bytes {
     if reply.body.len() > REPLY_STORED_BYTES_MAX {
         return Bytes::new();
     }
-    postcard::to_allocvec(reply).map(Bytes::from).unwrap_or_default()
+    envelope::encode_after(&[], reply).unwrap_or_default()
 }
 
 /// Returns the outcome for a call whose idempotency key was already used, or `None` if the key is new.

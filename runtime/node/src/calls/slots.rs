@@ -8,17 +8,17 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use shardloom_host::is_guest_memory_low;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
-use shardloom_sharding::tasks::{ShardTasks, SubmitOutcome, TaskName, TaskQueue};
-use shardloom_threads::run_on_call_threads;
-use tokio::sync::mpsc;
+use shardloom_sharding::tasks::{ShardTasks, SubmitOutcome, TaskName};
+use shardloom_threads::expects_disk_waits;
 use tokio_util::task::TaskTracker;
 
 use super::records::load_meter::SampleWindow;
 use super::records::loads::LoadCounter;
 use super::state_handles::{StateHandle, StateHandles};
-use super::task::abort::QueuedInterrupts;
+use super::task::inline::CallerGate;
 use super::task::instances::EVICTION_DIVISOR;
 use super::task::query_lock::ObjectLocks;
+use super::task::queue::{CallReceiver, CallSender, call_queue};
 use super::task::{QueuedCall, ShardTask, TaskContext};
 use crate::guests::GuestRuntime;
 use crate::view::View;
@@ -34,35 +34,11 @@ pub struct ShardSlot {
     /// The number of calls that are waiting for the shard to be served, and are not queued yet.
     pub waiting: AtomicU32,
     states: Arc<StateHandles>,
-    tasks: Mutex<ShardTasks<TaskSender>>,
-}
-
-/// The sending end of a shard task's queue.
-#[derive(Debug)]
-struct TaskSender {
-    queue: mpsc::Sender<QueuedCall>,
-    interrupts: Arc<QueuedInterrupts>,
-}
-
-impl TaskQueue for TaskSender {
-    type Call = QueuedCall;
-
-    fn add(&self, call: QueuedCall) -> bool {
-        let Ok(slot) = self.queue.try_reserve() else { return false };
-        if call.is_interrupt {
-            self.interrupts.add();
-        }
-        slot.send(call);
-        true
-    }
-
-    fn has_exited(&self) -> bool {
-        self.queue.is_closed()
-    }
+    tasks: Mutex<ShardTasks<CallSender>>,
 }
 
 impl ShardSlot {
-    fn tasks(&self) -> MutexGuard<'_, ShardTasks<TaskSender>> {
+    fn tasks(&self) -> MutexGuard<'_, ShardTasks<CallSender>> {
         self.tasks.lock()
     }
 }
@@ -77,6 +53,14 @@ pub struct ShardSlots {
     tasks: Arc<AtomicUsize>,
     tasks_max: usize,
     queue_max: usize,
+}
+
+/// The way in which a call starts its shard task, if there is none yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum TaskStart {
+    /// In the caller's async task.
+    Inline,
+    Spawned,
 }
 
 /// The queue of the shard's task is full.
@@ -132,8 +116,14 @@ impl ShardSlots {
     }
 
     /// Queues a call on the shard task with this name, creating the task if necessary. On error, the call was
-    /// not run.
-    pub fn submit(&self, shard: ShardId, name: &TaskName<'_>, call: QueuedCall) -> Result<(), QueueFull> {
+    /// not run. Returns a gate if the call has run inline, and the caller must wait for its commit.
+    pub fn submit(
+        &self,
+        shard: ShardId,
+        name: &TaskName<'_>,
+        call: QueuedCall,
+        start: TaskStart,
+    ) -> Result<Option<CallerGate<'_>>, QueueFull> {
         let slot = self.slot(shard).ok_or(QueueFull)?;
         let used = self.clock.fetch_add(1, Ordering::Relaxed);
         let is_memory_low = used.is_multiple_of(CALLS_PER_CHECK) && is_guest_memory_low();
@@ -145,10 +135,15 @@ impl ShardSlots {
         // call.
         slot.load.record_enqueue();
         self.context.metrics.queue_depth.inc();
-        let spawn = |name: &Arc<str>| self.spawn_task(shard, epoch, slot, name);
+        let mut new_task = None;
+        let create = |name: &Arc<str>| {
+            let (sender, queue) = call_queue(self.queue_max);
+            new_task = Some(self.create_task(shard, epoch, slot, name, queue));
+            sender
+        };
         let mut tasks = slot.tasks();
         let SubmitOutcome { accepted, added_workload_task, replaced } =
-            tasks.submit(name, epoch, used, call, spawn);
+            tasks.submit(name, epoch, used, call, create);
         self.tasks.fetch_add(usize::from(added_workload_task), Ordering::Relaxed);
         // Unlock only now, so that the task is counted before it can be uncounted.
         drop(tasks);
@@ -165,7 +160,13 @@ impl ShardSlots {
             self.context.metrics.queue_depth.dec();
             return Err(QueueFull);
         }
-        Ok(())
+        let Some(task) = new_task else { return Ok(None) };
+        // A caller that is blocked on the disk could not time out.
+        if start == TaskStart::Inline && !expects_disk_waits() {
+            return Ok(task.start_inline(&self.tracker));
+        }
+        task.spawn(&self.tracker);
+        Ok(None)
     }
 
     /// Returns whether the instance limit is reached, counting tasks and idle pooled instances. Idle
@@ -180,20 +181,25 @@ impl ShardSlots {
         self.tasks.load(Ordering::Relaxed) + idle >= self.tasks_max
     }
 
-    fn spawn_task(&self, shard: ShardId, epoch: Epoch, slot: &Arc<ShardSlot>, name: &Arc<str>) -> TaskSender {
-        let (sender, queue) = mpsc::channel(self.queue_max);
+    fn create_task(
+        &self,
+        shard: ShardId,
+        epoch: Epoch,
+        slot: &Arc<ShardSlot>,
+        name: &Arc<str>,
+        queue: CallReceiver,
+    ) -> ShardTask {
         // Use a weak reference, because dropping the slot is what stops the task.
         let (weak_slot, name, tasks) = (Arc::downgrade(slot), Arc::clone(name), Arc::clone(&self.tasks));
         let on_finished = move |calls: usize| {
-            if let Some(slot) = weak_slot.upgrade().filter(|_| calls > 0) {
+            if calls > 0
+                && let Some(slot) = weak_slot.upgrade()
+            {
                 tasks.fetch_sub(slot.tasks().finish(&name, epoch, calls), Ordering::Relaxed);
             }
         };
         let (load, states) = (Arc::clone(&slot.load), Arc::clone(&slot.states));
-        let task = ShardTask::new(Arc::clone(&self.context), shard, load, states, Box::new(on_finished));
-        let interrupts = task.interrupts();
-        self.tracker.spawn(run_on_call_threads(task.run(queue)));
-        TaskSender { queue: sender, interrupts }
+        ShardTask::new(Arc::clone(&self.context), shard, load, states, queue, Box::new(on_finished))
     }
 
     /// For each of `shards`, drops the tasks that belong to an earlier epoch, a lost shard or an undeployed

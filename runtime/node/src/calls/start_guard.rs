@@ -58,8 +58,10 @@ impl StartGuard {
     /// Returns whether an attempt of request `id` may start now, in `epoch`.
     pub fn allows(&self, id: u128, limit: &StartLimit, epoch: Epoch) -> bool {
         // Fences are checked first: if an overflow has dropped one, the new incarnation is visible below.
-        let is_fenced = clock::now().0 < self.fences_expire.load(Ordering::SeqCst)
+        let time = clock::now();
+        let is_fenced = time.0 < self.fences_expire.load(Ordering::SeqCst)
             && self.fences().blocks(AllRules, RequestId(id), limit);
-        !is_fenced && limit.allows(AllRules, self.now(), epoch)
+        let now = ClockReading { incarnation: self.incarnation.load(Ordering::SeqCst), time };
+        !is_fenced && limit.allows(AllRules, now, epoch)
     }
 }

@@ -73,6 +73,10 @@ impl ClusterTime {
         self.set_back_count.load(Ordering::Relaxed)
     }
 
+    pub fn is_known(&self) -> bool {
+        self.origin_unix_ms.load(Ordering::Relaxed) > 0
+    }
+
     /// Waits until the time is known.
     pub async fn wait_until_known(&self) {
         let mut update_signal = std::pin::pin!(self.updated.notified());

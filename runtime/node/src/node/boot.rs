@@ -445,7 +445,8 @@ impl PeerServer for PeerHandler {
             if threads.is_current() {
                 return server.handle_peer(peer, body).await;
             }
-            let reply_future = run_on(threads.active(), async move { server.handle_peer(peer, body).await });
+            let reply_future =
+                run_on(threads.active(), async move { Box::pin(server.handle_peer(peer, body)).await });
             // There is no answer if the node is shutting down.
             reply_future.await.unwrap_or_default()
         }

@@ -24,6 +24,9 @@ pub const CAUGHT_UP_LAG_MAX: u64 = 64;
 /// Learners are dropped if the leader has not requested them for this long, because it has aborted the move
 /// or planned another one.
 const LEARNER_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long the commit position waits for an append to carry it, before it is sent in an empty one. No reply
+/// depends on it: a follower needs it only to apply its entries.
+const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(500);
 
 /// An owner's progress from recovery to serving.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -283,7 +286,10 @@ impl OwnerCore {
                     continue;
                 }
                 follower.send_empty_append(cx.now, shard, commit, log, out);
-            } else if follower.sent_commit < commit && follower.acked == log.tail().position {
+            } else if follower.sent_commit < commit
+                && follower.acked == log.tail().position
+                && cx.now.since(follower.sent_at) >= COMMIT_NOTICE_DELAY
+            {
                 follower.probe(cx.now, shard, commit, log, out);
             }
         }

@@ -364,11 +364,11 @@ impl ShardCore {
         &mut self,
         cx: &StepContext<R>,
         epoch: Epoch,
-        batches: Vec<Arc<[u8]>>,
+        batches: impl IntoIterator<Item = Arc<[u8]>>,
         out: &mut Vec<ShardEffect>,
     ) {
         if self.serving(cx.rules) != Some(epoch) {
-            out.extend(batches.iter().map(|_| ShardEffect::Rejected(epoch)));
+            out.extend(batches.into_iter().map(|_| ShardEffect::Rejected(epoch)));
             return;
         }
         let entry = |batch| Entry { stamp: epoch, body: EntryBody::Batch(batch) };

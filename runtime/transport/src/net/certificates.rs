@@ -72,7 +72,7 @@ impl PeerNet {
     pub async fn renew_links(&self) -> Result<(), TransportError> {
         let member = self.member()?;
         let peers: Vec<Arc<RemotePeer>> = {
-            let peers = self.inner.peers.read();
+            let peers = self.inner.peers.0.read();
             peers.values().cloned().collect()
         };
         let renew_results = join_all(peers.iter().map(|peer| self.renew_link(&member, peer))).await;
@@ -101,7 +101,7 @@ impl PeerNet {
         if node == member.node {
             return Some(member.fingerprint);
         }
-        let peers = self.inner.peers.read();
+        let peers = self.inner.peers.0.read();
         peer_chain(&peers.get(&node)?.connection()?)?.first().map(certificate_fingerprint)
     }
 }

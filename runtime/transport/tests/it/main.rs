@@ -7,6 +7,7 @@ mod delivery;
 mod fixtures;
 mod join;
 mod limits;
+mod offers;
 mod protocol_violations;
 mod recovery;
 mod rotation;

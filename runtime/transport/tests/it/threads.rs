@@ -5,7 +5,7 @@ use std::sync::{Arc, mpsc};
 use std::thread;
 
 use bytes::Bytes;
-use shardloom_transport::{TrafficClass, yield_shared};
+use shardloom_transport::{Phase, TrafficClass};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::{oneshot, watch};
 use tokio::task::{JoinSet, yield_now};
@@ -86,6 +86,7 @@ async fn yielded_task_leaves_blocked_call_thread() {
     let node = TestCluster::new(1).start(1);
     let calls = TestCallThread::attach(&node);
     let handle = calls.0.as_ref().unwrap().handle().clone();
+    let threads = node.net.threads().clone();
     let (_release, released) = mpsc::sync_channel::<()>(0);
     let mut tasks = JoinSet::new();
     node.net.threads().spawn_shared(&mut tasks, async move {
@@ -94,7 +95,7 @@ async fn yielded_task_leaves_blocked_call_thread() {
         }
         handle.spawn(async move { released.recv() });
         while is_call_thread() {
-            yield_shared().await;
+            threads.wait_for(Phase::Send).await;
         }
     });
     timeout(TEST_TIMEOUT, tasks.join_all()).await.expect("the task stalled with the call thread");
@@ -196,4 +197,24 @@ async fn shared_task_propagates_outcome_and_cancellation() {
     let _blocked = calls.block().await;
     tasks.shutdown().await;
     assert_eq!(Arc::strong_count(&sentinel), 1, "it waits for the thread of calls");
+}
+
+#[tokio::test]
+async fn blocked_shared_task_does_not_stall_the_others() {
+    let cluster = TestCluster::new(1);
+    let [a, b] = [1, 2].map(|id| cluster.start(id));
+    let calls = TestCallThread::attach(&b);
+    let handle = calls.0.as_ref().unwrap().handle().clone();
+    let mut tasks = JoinSet::new();
+    let (_release, released) = mpsc::sync_channel::<()>(0);
+    let (blocked, is_blocked) = oneshot::channel();
+    b.net.threads().spawn_shared(&mut tasks, async move {
+        while !is_call_thread() {
+            handle.spawn(async {}).await.unwrap();
+        }
+        blocked.send(()).unwrap();
+        let _ = released.recv();
+    });
+    is_blocked.await.unwrap();
+    exchange(&a, &b).await;
 }

@@ -11,6 +11,7 @@ use shardloom_store::WriteSeq as StoreSeq;
 use shardloom_transport::TrafficClass;
 
 use super::Shell;
+use super::disk_space::payload_bytes;
 use crate::ClusterError;
 use crate::shards::log_entries::LoggedEntry;
 use crate::shards::state::SnapshotRequest;
@@ -118,9 +119,7 @@ impl Shell {
             _ => TrafficClass::Appends,
         };
         match envelope::encode(MessageKind::Shard, &message) {
-            Ok(body) => {
-                self.parts.outbox.post(recipient, class, body);
-            }
+            Ok(body) => self.parts.outbox.post(recipient, class, body),
             Err(error) => tracing::error!(target: LOG_TARGET, %error, "cannot encode protocol message"),
         }
     }
@@ -131,9 +130,18 @@ impl Shell {
         let (mut appends, mut bytes) = (Vec::with_capacity(ranges.len()), 0);
         let (mut window, mut reports) =
             (self.parts.node.send_window_bytes(recipient), Vec::<SentRange>::new());
-        for AppendRange { shard, mut previous, last, commit } in ranges {
+        for range in ranges {
+            let AppendRange { shard, mut previous, last, commit } = range;
             if reports.iter().any(|report| report.is_cut && report.shard == shard) {
                 continue;
+            }
+            if let Some(entries) = self.parts.logs.fresh_entries(&range) {
+                let range_bytes = payload_bytes(entries) as usize + entries.len() * ENTRY_OVERHEAD_BYTES;
+                if range_bytes < LARGE_APPEND_BYTES && bytes + range_bytes < MESSAGE_BYTES_MAX {
+                    bytes += range_bytes;
+                    appends.push(Append { shard, previous, entries: entries.to_vec(), commit });
+                    continue;
+                }
             }
             let is_large =
                 || self.parts.logs.exceeds(shard.shard, previous.position.next(), last, LARGE_APPEND_BYTES);

@@ -30,7 +30,7 @@ fn frees_space(batch: &[u8]) -> bool {
     LoggedBatch::decode(Bytes::copy_from_slice(batch)).is_ok_and(|logged| logged.frees_space())
 }
 
-fn payload_bytes(entries: &[Entry]) -> u64 {
+pub(super) fn payload_bytes(entries: &[Entry]) -> u64 {
     let bytes = |entry: &Entry| match &entry.body {
         EntryBody::Barrier => 0,
         EntryBody::Batch(batch) => batch.len() as u64,

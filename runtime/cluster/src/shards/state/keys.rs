@@ -9,10 +9,11 @@
 //!
 //! A snapshot is received into the next generation, alongside the current one.
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::record::SnapshotId;
 use shardloom_store::state::GroupId;
+use smallvec::SmallVec;
 
 /// The key of the record of executed calls.
 pub(crate) const REQUESTS: &[u8] = b"c";
@@ -73,12 +74,17 @@ pub(crate) fn weigh(key: &[u8], value_bytes: usize) -> u64 {
 /// Encodes the workload and row key, which is the part of a value's key that is the same in every copy and
 /// shard.
 pub(crate) fn state_key(workload: &str, key: &[u8]) -> Bytes {
-    let mut out = BytesMut::with_capacity(1 + workload.len() + key.len());
+    Bytes::copy_from_slice(&lookup_key(workload, key))
+}
+
+/// Like [`state_key`], for a lookup. Most keys need no allocation.
+pub(crate) fn lookup_key(workload: &str, key: &[u8]) -> SmallVec<[u8; 128]> {
+    let mut out = SmallVec::with_capacity(1 + workload.len() + key.len());
     // Name lengths are limited when batches are encoded, so a longer name matches nothing.
-    out.put_u8(u8::try_from(workload.len()).unwrap_or(u8::MAX));
-    out.put_slice(workload.as_bytes());
-    out.put_slice(key);
-    out.freeze()
+    out.push(u8::try_from(workload.len()).unwrap_or(u8::MAX));
+    out.extend_from_slice(workload.as_bytes());
+    out.extend_from_slice(key);
+    out
 }
 
 /// Returns the exclusive upper bound of a workload's keys.

@@ -104,7 +104,10 @@ impl TestDisk {
 
     async fn log(&mut self, batch: Arc<[u8]>) {
         self.last = self.last.next();
-        let payload = log_entries::encode(&Entry { stamp: EPOCH, body: EntryBody::Batch(batch) });
+        let payload = log_entries::encode(
+            &Entry { stamp: EPOCH, body: EntryBody::Batch(batch) },
+            &mut Default::default(),
+        );
         let append = Record::Append { log: LogId::shard(SHARD), index: self.last.0, payload };
         self.wal.submit(vec![append]).await.unwrap().durable().await.unwrap();
     }
@@ -432,7 +435,10 @@ fn replays_a_thousand_shards() {
     let mut disk = TestDisk::open(path.path());
     let mut model = Model::default();
     let batch = model.write(0, &[(1, Some(127))], true, Position(1)).encode(1).unwrap();
-    let entry = log_entries::encode(&Entry { stamp: EPOCH, body: EntryBody::Batch(Arc::from(&batch[..])) });
+    let entry = log_entries::encode(
+        &Entry { stamp: EPOCH, body: EntryBody::Batch(Arc::from(&batch[..])) },
+        &mut Default::default(),
+    );
     runtime.block_on(async {
         for shard in (0..1000).map(ShardId) {
             let append = |index| Record::Append { log: LogId::shard(shard), index, payload: entry.clone() };

@@ -15,7 +15,7 @@ use super::scan::PageRequest;
 
 /// The capacity that `order` keeps after a complete flush. Enough for a small workload's writes between two
 /// flushes.
-const ORDER_RETAINED_CAPACITY: usize = 256;
+const ORDER_RETAINED_CAPACITY: usize = 16;
 
 /// The newest values, by [`state_key`]. A deleted key has a tombstone.
 #[derive(Debug)]

@@ -24,7 +24,7 @@ use tokio::sync::{mpsc, watch};
 use super::db::StateDb;
 use super::error::{BatchWriteError, StateError};
 use super::frozen::FrozenState;
-use super::keys::{StateCopy, state_key};
+use super::keys::{StateCopy, lookup_key};
 use super::limits::{
     BATCH_BYTES_MAX, KEY_BYTES_MAX, REPLY_STORED_BYTES_MAX, SCAN_PAGE_ROWS, UNFLUSHED_ROW_BYTES,
     VALUE_BYTES_MAX,
@@ -141,7 +141,7 @@ impl ServedState {
 
     /// Returns the value of a key, including all earlier writes. May block on disk I/O.
     pub fn get(&self, workload: &str, key: &[u8]) -> Result<Option<Bytes>, StateError> {
-        let key = state_key(workload, key);
+        let key = lookup_key(workload, key);
         let overlaid = self.served_inner()?.overlay.get(&key);
         match overlaid {
             Some(value) => Ok(value),

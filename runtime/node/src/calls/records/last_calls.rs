@@ -6,6 +6,7 @@ use std::hash::{Hash, Hasher};
 
 use parking_lot::Mutex;
 use shardloom_api::location::{CallCause, LastCall};
+use smallvec::SmallVec;
 
 /// The number of calls to retain, in about 10 MB. That covers seconds on a busy node and days on a quiet one.
 const CALLS_MAX: usize = 100_000;
@@ -16,6 +17,9 @@ const RESULTS_MAX: usize = 20;
 /// Erased objects whose calls are cleared together, since clearing scans all calls.
 const ERASED_MAX: usize = 1_024;
 
+/// The UTF-8 of a method. Most need no allocation.
+type MethodName = SmallVec<[u8; 16]>;
+
 /// A recorded call. It stores a hash of the key, which is shorter and serves equally well for lookups.
 #[derive(Debug)]
 struct CallEntry {
@@ -23,7 +27,7 @@ struct CallEntry {
     object: Option<u64>,
     at_unix_ms: u64,
     cause: CallCause,
-    method: Box<str>,
+    method: MethodName,
     outcome: &'static str,
     took_us: u64,
     version: u64,
@@ -34,13 +38,13 @@ struct CallEntry {
 pub struct CallInfo {
     object: u64,
     cause: CallCause,
-    method: Box<str>,
+    method: MethodName,
 }
 
 impl CallInfo {
     pub fn new(workload: &str, key: &str, cause: CallCause, method: &str) -> CallInfo {
         let cut_offset = method.floor_char_boundary(METHOD_BYTES_MAX);
-        CallInfo { object: object_hash(workload, key), cause, method: method[..cut_offset].into() }
+        CallInfo { object: object_hash(workload, key), cause, method: method.as_bytes()[..cut_offset].into() }
     }
 }
 
@@ -69,6 +73,11 @@ impl LastCalls {
             ring.calls.pop_front();
             ring.evicted += 1;
         }
+        // A ring touches all of its capacity, which must therefore not exceed the limit.
+        let len = ring.calls.len();
+        if len == ring.calls.capacity() {
+            ring.calls.reserve_exact(len.clamp(1, CALLS_MAX - len));
+        }
         ring.calls.push_back(entry);
     }
 
@@ -82,7 +91,7 @@ impl LastCalls {
         }
         for (number, call) in (*evicted..).zip(calls) {
             if call.object.and_then(|object| erased.get(&object)).is_some_and(|first| number < *first) {
-                (call.object, call.method) = (None, Box::default());
+                (call.object, call.method) = (None, MethodName::new());
             }
         }
         erased.clear();
@@ -99,7 +108,7 @@ impl LastCalls {
             number: ring.evicted + index as u64,
             at_unix_ms: call.at_unix_ms,
             cause: call.cause,
-            method: call.method.to_string(),
+            method: String::from_utf8_lossy(&call.method).into_owned(),
             outcome: call.outcome.to_owned(),
             took_ms: call.took_us as f64 / 1000.0,
             version: call.version,

@@ -68,7 +68,11 @@ impl CallRecords {
 
 /// Returns the number of the current traffic interval.
 pub fn current_interval() -> u64 {
-    now_unix_ms() / (1000 * INTERVAL_S)
+    interval_at(now_unix_ms())
+}
+
+fn interval_at(unix_ms: u64) -> u64 {
+    unix_ms / (1000 * INTERVAL_S)
 }
 
 /// Records one call from start to finish.
@@ -148,7 +152,13 @@ impl CallRecorder {
     }
 
     /// Records the call's outcome, if it is final.
-    pub fn record_outcome(&self, outcome: &CallOutcome, failure: Option<&FailureReport>, duration: Duration) {
+    pub fn record_outcome(
+        &self,
+        outcome: &CallOutcome,
+        failure: Option<&FailureReport>,
+        duration: Duration,
+        ended_unix_ms: u64,
+    ) {
         if let Some(phases) = self.trace.as_deref() {
             let record_span =
                 |name, times| self.records.traces.record_span(&phases.context, name, times, Vec::new());
@@ -165,13 +175,13 @@ impl CallRecorder {
         let outcome =
             failure.map(|failure| intern_outcome(&failure.failure.outcome)).or_else(|| outcome_name(outcome));
         let (Some(info), Some(outcome)) = (&self.info, outcome) else { return };
-        self.records.recent_calls.add(info, outcome, self.workload.version, now_unix_ms(), micros(duration));
+        self.records.recent_calls.add(info, outcome, self.workload.version, ended_unix_ms, micros(duration));
     }
 
     /// Adds the call to the traffic statistics.
-    pub fn record_traffic(&self, is_failure: bool, duration: Duration) {
+    pub fn record_traffic(&self, is_failure: bool, duration: Duration, ended_unix_ms: u64) {
         self.records.traffic.record(
-            current_interval(),
+            interval_at(ended_unix_ms),
             &self.workload.name,
             is_failure,
             bucket_of(micros(duration)),

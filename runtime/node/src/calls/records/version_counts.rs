@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Instant;
 
 use parking_lot::Mutex;
+use shardloom_api::calendar::now_unix_ms;
 use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, ReplySource};
 use shardloom_protocol::peer::VersionCount;
 use shardloom_protocol::trailers;
@@ -53,10 +54,12 @@ impl VersionCounts {
     /// Returns the counters for this version of the workload.
     pub fn for_version(&self, workload: &Workload) -> Arc<VersionCounters> {
         let mut by_name = self.0.lock();
-        let versions = by_name.entry(workload.name.clone()).or_default();
-        if let Some(counts) = versions.iter().find(|counts| counts.is_for(workload)) {
+        if let Some(counts) =
+            by_name.get(&workload.name).into_iter().flatten().find(|counts| counts.is_for(workload))
+        {
             return Arc::clone(counts);
         }
+        let versions = by_name.entry(workload.name.clone()).or_default();
         let counts = Arc::new(VersionCounters::new(workload));
         // A call from an outdated activation gets counters that are not stored.
         if versions.iter().all(|other| other.activation <= workload.activation) {
@@ -113,14 +116,15 @@ impl VersionCounters {
 
 impl CallTracker {
     /// Counts the call when its reply may be sent to the caller.
-    pub fn record(&self, outcome: &CallOutcome) {
-        let duration = self.started_at.elapsed();
-        self.recorder.record_outcome(outcome, self.failure.as_deref(), duration);
+    pub fn record(&self, outcome: &CallOutcome, now: Instant) {
+        let duration = now - self.started_at;
+        let ended_unix_ms = now_unix_ms();
+        self.recorder.record_outcome(outcome, self.failure.as_deref(), duration, ended_unix_ms);
         if is_version_error(outcome).is_none() {
             return;
         }
         let is_failure = self.failure.is_some();
-        self.recorder.record_traffic(is_failure, duration);
+        self.recorder.record_traffic(is_failure, duration, ended_unix_ms);
         self.counts.calls.fetch_add(1, Ordering::Relaxed);
         self.counts.errors.fetch_add(u64::from(is_failure), Ordering::Relaxed);
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);

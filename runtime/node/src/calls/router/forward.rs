@@ -58,8 +58,11 @@ impl CallRouter {
     ) -> RouteStep {
         let large = replies_are_large(workload, owner.shard, format_level);
         let _permit = self.bulk_limiter.acquire(owner.node, &route_state.call, large).await;
-        let (trace, started_at) =
-            (self.records.traces.context_from_headers(&route_state.call.request.headers), Instant::now());
+        let trace = self
+            .records
+            .traces
+            .context_from_headers(&route_state.call.request.headers)
+            .map(|trace| (trace, Instant::now()));
         let Some(forward) =
             ForwardAttempt::prepare(&self.cluster, &self.relays, owner, format_level, route_state).await
         else {
@@ -72,7 +75,7 @@ impl CallRouter {
             }
             None => forward.send(workload, route_state).await,
         };
-        if let Some(trace) = trace {
+        if let Some((trace, started_at)) = trace {
             let ShardOwner { shard, node, epoch } = owner;
             let attributes = format!("shard {shard}, node {node}, epoch {epoch}");
             let attributes = vec![KeyValue::new("shardloom.owner", attributes)];

@@ -55,7 +55,7 @@ use super::records::failures::FailureLog;
 use super::records::version_counts::VersionCounts;
 use super::request::Attempt;
 use super::request::{CallKind, CallRequest, OpenRequest, RequestIds};
-use super::slots::{QueueFull, ShardSlots};
+use super::slots::{ShardSlots, TaskStart};
 use super::start_guard::StartGuard;
 use super::state_handles::StateHandle;
 use super::task::instances::InstancePool;
@@ -559,10 +559,10 @@ async fn dispatch(
     let (node, epoch) = (slots.node(), permit.epoch());
     // From here on, every setting comes from the version that runs on this shard.
     let workload = &workload.on_shard(shard);
-    if Instant::now() >= call.deadline {
+    let now = Instant::now();
+    if now >= call.deadline {
         return RouteStep::Done(Err(deadline_exceeded(Executed::No).with_epoch(epoch)));
     }
-    let now = Instant::now();
     let mut start_deadline = call.deadline - CANCEL_MARGIN.min((call.deadline - now) / 10);
     if let Some(limit) = limit {
         start_deadline = start_deadline.min(now + limit.deadline.time.since(clock::now()));
@@ -591,14 +591,19 @@ async fn dispatch(
         limit,
         cancel_handle: Arc::clone(&cancel_handle),
         reply,
-        queued_at: std::time::Instant::now(),
+        queued_at: now.into_std(),
         guest_finished_at: OnceLock::new(),
         restore_point: OnceLock::new(),
     };
     let _cancel_guard = CancelOnDrop(&cancel_handle);
-    if slots.submit(shard, &name, queued_call) == Err(QueueFull) {
+    let Ok(gate) = slots.submit(shard, &name, queued_call, task_start(call)) else {
         let message = format!("shard {shard}: call queue is full (`limits.shard_queue_calls_max`)");
         return RouteStep::Done(Err(Problem::new(Code::Overloaded, message).with_epoch(epoch)));
+    };
+    if let Some(mut gate) = gate
+        && timeout_at(call.deadline, gate.release()).await.is_err()
+    {
+        return RouteStep::Done(Err(deadline_exceeded(Executed::Unknown).with_epoch(epoch)));
     }
     let result = match timeout_at(start_deadline, &mut outcome).await {
         Err(_) if cancel_handle.cancel() => {
@@ -623,6 +628,14 @@ async fn dispatch(
             RouteStep::Done(Err(Problem::new(Code::OwnerLost, "the node is shutting down").with_epoch(epoch)))
         }
         Err(_) => RouteStep::Done(Err(deadline_exceeded(Executed::Unknown).with_epoch(epoch))),
+    }
+}
+
+/// A client's call has an async task to itself. The node's own calls share one, and would not run in parallel.
+fn task_start(call: &CallRequest) -> TaskStart {
+    match call.kind {
+        CallKind::Call if call.streamed_bodies.is_none() => TaskStart::Inline,
+        _ => TaskStart::Spawned,
     }
 }
 

@@ -65,8 +65,8 @@ impl QueuedCall {
     }
 
     /// Whether the call may start now (rule 44). The timer that cancels a queued call may fire late.
-    pub fn may_start(&self, guard: &StartGuard) -> bool {
-        Instant::now() < self.deadline
+    pub fn may_start(&self, guard: &StartGuard, now: Instant) -> bool {
+        now < self.deadline
             && self.limit.is_none_or(|limit| guard.allows(self.id, &limit, self.permit.epoch()))
     }
 

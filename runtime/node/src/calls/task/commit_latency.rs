@@ -28,8 +28,7 @@ impl Default for CommitLatency {
 
 impl CommitLatency {
     /// Records how long a result waited before it was released.
-    pub fn record(&self, wait_time: Duration) {
-        let now = Instant::now();
+    pub fn record(&self, wait_time: Duration, now: Instant) {
         if wait_time >= self.expected(now) {
             let ended_at = millis(now.saturating_duration_since(self.started_at));
             let longest = ended_at << WAIT_BITS | millis(wait_time.min(EXPECTED_MAX));
@@ -60,8 +59,8 @@ mod tests {
     fn longest_wait_counts_and_decays() {
         let commit_latency = CommitLatency::default();
         assert_eq!(commit_latency.expected(Instant::now()), Duration::ZERO);
-        commit_latency.record(Duration::from_secs(3));
-        commit_latency.record(Duration::from_millis(3));
+        commit_latency.record(Duration::from_secs(3), Instant::now());
+        commit_latency.record(Duration::from_millis(3), Instant::now());
         let now = Instant::now();
         let expected_after = |half_lives| commit_latency.expected(now + HALF_LIFE * half_lives);
         assert!(expected_after(0) > Duration::from_secs(2), "{:?}", expected_after(0));
@@ -69,7 +68,7 @@ mod tests {
             expected_after(1) <= Duration::from_millis(1_500)
                 && expected_after(12) < Duration::from_millis(1)
         );
-        commit_latency.record(Duration::from_secs(3_600));
+        commit_latency.record(Duration::from_secs(3_600), Instant::now());
         assert!(commit_latency.expected(Instant::now()) <= EXPECTED_MAX);
     }
 }

@@ -50,7 +50,7 @@ pub enum LogEffect {
 
 impl GatedReply {
     /// Sends the result if the permit is still valid, and abandons it otherwise.
-    fn release(self) {
+    fn release(self, now: Instant) {
         if self.permit.may_reply() {
             // Drop the permit first, so that a handover that waits for this call need not wait for the caller
             // to read the reply.
@@ -61,7 +61,7 @@ impl GatedReply {
             let is_no_response =
                 matches!(&self.outcome, CallOutcome::Failed(problem) if problem.code == Code::NoResponse);
             if !(is_disconnected && is_no_response) {
-                self.tracker.record(&self.outcome);
+                self.tracker.record(&self.outcome, now);
             }
             let _ = self.reply.send(self.outcome);
         } else {
@@ -108,10 +108,32 @@ impl OutputGate {
     pub async fn release_while<T>(&mut self, mut future: Pin<&mut impl Future<Output = T>>) -> (T, usize) {
         let mut released_count = 0;
         loop {
+            if self.waiting.is_empty() {
+                return (future.await, released_count);
+            }
             tokio::select! {
                 output = &mut future => return (output, released_count),
                 count = self.progress() => released_count += count,
             }
+        }
+    }
+
+    /// Moves the held results to a gate of their own. Does not if the shard is far ahead of its disks, so that
+    /// [`GATED_MAX`] still slows down a busy object.
+    pub fn hand_over(&mut self) -> Option<OutputGate> {
+        let uncommitted_count =
+            self.waiting.back()?.position.0.saturating_sub(self.committed.as_ref()?.borrow().0);
+        (uncommitted_count < GATED_MAX as u64).then(|| OutputGate {
+            waiting: std::mem::take(&mut self.waiting),
+            committed: self.committed.clone(),
+            commit_latency: self.commit_latency.clone(),
+        })
+    }
+
+    /// Waits until every result has been released or abandoned. Cancel safe.
+    pub async fn drain(&mut self) {
+        while !self.is_empty() {
+            self.progress().await;
         }
     }
 
@@ -136,10 +158,11 @@ impl OutputGate {
         let commit_position = *committed.borrow_and_update();
         let initial_len = self.waiting.len();
         while let Some(gated) = self.waiting.pop_front_if(|gated| gated.position <= commit_position) {
+            let now = Instant::now();
             if let Some(commit_latency) = &self.commit_latency {
-                commit_latency.record(gated.gated_at.elapsed());
+                commit_latency.record(now - gated.gated_at, now);
             }
-            gated.release();
+            gated.release(now);
         }
         initial_len - self.waiting.len()
     }

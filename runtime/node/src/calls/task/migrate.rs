@@ -44,7 +44,7 @@ impl ShardTask {
         let result = tokio::select! {
             biased;
             result = cx.run_migrations(&mut session, &limits, command) => result,
-            () = cx.must_abort(&self.interrupts) => return cx.complete_aborted(),
+            () = cx.must_abort(self.queue.interrupts()) => return cx.complete_aborted(),
         };
         let (report, writes) = match result {
             Ok((report, writes)) if command.commit && !writes.is_empty() => (report, writes),

@@ -1,6 +1,7 @@
 //! A shard task runs the calls of one workload on one shard, one at a time. In shard scope it keeps a warm
 //! instance. In object scope each object has its own task, which borrows an instance for each call.
 //!
+//! Calls wait in the task's [`queue`]. The call of an idle object starts [`inline`], without an async task.
 //! A write passes through `call`, `execute`, `warm_instance`, `write` and `reply`, and
 //! then waits at the [`gate`].
 //!
@@ -27,6 +28,7 @@ mod failure_report;
 mod feed_rows;
 pub mod gate;
 mod history;
+pub mod inline;
 pub mod instances;
 mod large_values;
 mod messages;
@@ -36,6 +38,7 @@ mod parking;
 mod placement_guard;
 mod query;
 pub mod query_lock;
+pub mod queue;
 mod reply;
 mod request_gate;
 pub mod residents;
@@ -58,10 +61,9 @@ use shardloom_host::meter_cpu;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_threads::stages;
-use tokio::sync::{OwnedSemaphorePermit, mpsc};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::TaskTracker;
 
-use self::abort::QueuedInterrupts;
 use self::call::CallContext;
 pub use self::call::QueuedCall;
 use self::commit_latency::CommitLatency;
@@ -72,6 +74,7 @@ use self::gate::{GatedReply, LogEffect, OutputGate};
 pub use self::history::RESTORE_POINT_HEADER;
 use self::instances::InstancePool;
 use self::query_lock::ObjectLocks;
+use self::queue::CallReceiver;
 use self::reply::CallCompletion;
 pub use self::reply::state_deleted_problem;
 use self::residents::Residents;
@@ -142,7 +145,7 @@ pub struct ShardTask {
     /// The state that the last call ran against.
     handle: Option<Arc<StateHandle>>,
     gate: OutputGate,
-    interrupts: Arc<QueuedInterrupts>,
+    queue: CallReceiver,
     /// Counts the current call against `busy_objects_max`.
     busy_permit: Option<OwnedSemaphorePermit>,
     /// The counters of the version that ran last.
@@ -160,6 +163,7 @@ impl ShardTask {
         shard: ShardId,
         load: Arc<LoadCounter>,
         states: Arc<StateHandles>,
+        queue: CallReceiver,
         on_finished: FinishedCallback,
     ) -> ShardTask {
         let gate = OutputGate::new(Arc::clone(&context.commit_latency));
@@ -173,7 +177,7 @@ impl ShardTask {
             warm,
             handle,
             gate,
-            interrupts: Arc::default(),
+            queue,
             busy_permit: None,
             counts,
             reply_bytes: 0,
@@ -181,21 +185,16 @@ impl ShardTask {
         }
     }
 
-    /// Returns the counter to which the sender of the task's queue adds interrupts.
-    pub fn interrupts(&self) -> Arc<QueuedInterrupts> {
-        Arc::clone(&self.interrupts)
-    }
-
     /// Runs calls until the queue is closed and every result has been released.
-    pub async fn run(mut self, mut queue: mpsc::Receiver<QueuedCall>) {
+    async fn run(mut self) {
         // Calls borrow this reference, so that none has to touch the shared reference count.
         let services = Arc::clone(&self.context);
         let mut open = true;
         while open || !self.gate.is_empty() {
             let finished_count = tokio::select! {
-                call = queue.recv(), if open && self.gate.has_capacity() => match call {
+                call = self.queue.recv(), if open && self.gate.has_capacity() => match call {
                     Some(call) => {
-                        if queue.is_empty() {
+                        if self.queue.is_empty() {
                             stages::yield_if_busy().await;
                         }
                         // Boxed, because most tasks are idle, and recently freed memory is still in the CPU
@@ -216,12 +215,12 @@ impl ShardTask {
     /// Runs one call, and returns the number of calls that finished in the meantime.
     async fn process(&mut self, services: &TaskContext, call: QueuedCall) -> usize {
         if call.is_interrupt {
-            self.interrupts.remove();
+            self.queue.interrupts().remove();
         }
         let (busy_permit, mut finished_count) = self.acquire_busy_permit(&call).await;
         self.load.record_dequeue();
         self.context.metrics.queue_depth.dec();
-        if !call.is_interrupt && self.interrupts.is_any() {
+        if !call.is_interrupt && self.queue.interrupts().is_any() {
             // The router queues the call again, behind the interrupt.
             drop(call.permit);
             let _ = call.reply.send(CallOutcome::NotRun);
@@ -256,7 +255,7 @@ impl ShardTask {
                     tokio::select! {
                         biased;
                         permit = instances.acquire(name) => permit,
-                        () = self.interrupts.wait() => None,
+                        () = self.queue.interrupts().wait() => None,
                     }
                 };
                 self.gate.release_while(pin!(permit)).await
@@ -287,7 +286,7 @@ impl ShardTask {
                     () = async { Box::pin(cluster.wait_for(has_moved)).await } => {}
                 }
             }
-            if view.format_level >= features::TIMERS && time.now().is_none() {
+            if view.format_level >= features::TIMERS && !time.is_known() {
                 // This happens only in the first milliseconds after startup. Guests need the time to set
                 // timers.
                 let _ = tokio::time::timeout(CLUSTER_TIME_TIMEOUT, time.wait_until_known()).await;
@@ -300,9 +299,10 @@ impl ShardTask {
     async fn run_call(&mut self, services: &TaskContext, call: QueuedCall, input: &CallRequest) -> usize {
         let _ = call.request.set(Arc::clone(&input.request));
         let is_served = call.permit.may_reply();
+        let started_at = Instant::now();
         // Take the view after checking the lease, because an older view may have outdated permissions.
         let view = self.context.cluster.view();
-        let preparation = match is_served && call.may_start(&self.context.start_guard) {
+        let preparation = match is_served && call.may_start(&self.context.start_guard, started_at) {
             true => self
                 .current_version(&call, &view)
                 .and_then(|workload| Ok((workload, self.open_state(&call, &view)?))),
@@ -316,7 +316,7 @@ impl ShardTask {
                 return 1;
             }
         };
-        if self.would_miss_deadline(&call) {
+        if self.would_miss_deadline(&call, started_at) {
             let message =
                 "commit latency exceeds the call's remaining time: retry later, or raise the timeout";
             let problem = Problem::new(Code::Overloaded, message).with_epoch(call.permit.epoch());
@@ -333,7 +333,7 @@ impl ShardTask {
             return abandoned_count + 1;
         }
         let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.kind);
-        let mut tracker = self.track_call(&workload, recorder);
+        let mut tracker = self.track_call(&workload, recorder, started_at);
         let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle };
         let mut gate = std::mem::take(&mut self.gate);
         let (mut cpu, damaged_reads) = (Duration::ZERO, handle.state.damaged_reads());
@@ -368,10 +368,10 @@ impl ShardTask {
         if let CallOutcome::Ran { answer, .. } = &outcome {
             self.reply_bytes = answer.as_ref().map_or(0, |reply| reply.body.len());
         }
+        let gated_at = Instant::now();
         if workload.spec.state_scope == StateScope::Object {
             self.return_instance(&cx, upto);
         }
-        let gated_at = Instant::now();
         tracker.failure = self.take_failure_report(&workload, input, &outcome, gated_at >= call.deadline);
         tracker.recorder.record_phases(
             call.queued_at,
@@ -402,8 +402,7 @@ impl ShardTask {
 
     /// Returns whether a call that starts now is unlikely to commit before its deadline. A call that an
     /// earlier attempt has executed is still looked up.
-    fn would_miss_deadline(&self, call: &QueuedCall) -> bool {
-        let now = Instant::now();
+    fn would_miss_deadline(&self, call: &QueuedCall, now: Instant) -> bool {
         let time_left = call.deadline.saturating_duration_since(now);
         time_left < self.context.commit_latency.expected(now) && self.is_new(call)
     }
@@ -416,13 +415,18 @@ impl ShardTask {
     }
 
     /// Creates the tracker for a call that starts now.
-    fn track_call(&mut self, workload: &Workload, recorder: CallRecorder) -> CallTracker {
+    fn track_call(
+        &mut self,
+        workload: &Workload,
+        recorder: CallRecorder,
+        started_at: Instant,
+    ) -> CallTracker {
         let counts = match self.counts.take().filter(|counts| counts.is_for(workload)) {
             Some(counts) => counts,
             None => self.context.version_counts.for_version(workload),
         };
         self.counts = Some(Arc::clone(&counts));
-        CallTracker { counts, recorder, started_at: Instant::now(), failure: None }
+        CallTracker { counts, recorder, started_at, failure: None }
     }
 
     /// Returns the version that runs on this shard according to the latest applied state, which may be newer

@@ -73,7 +73,7 @@ impl ShardTask {
         let output = tokio::select! {
             biased;
             output = cx.execute_sql(command, clock) => output,
-            () = cx.must_abort(&self.interrupts) => return cx.complete_aborted(),
+            () = cx.must_abort(self.queue.interrupts()) => return cx.complete_aborted(),
         };
         let unchanged = || cx.check_not_deleted(Ok(LogEffect::Unchanged));
         let StatementOutput { result, writes, had_database, _view, _session } = match output {

@@ -80,7 +80,7 @@ impl ShardTask {
         let head = tokio::select! {
             biased;
             head = head_receiver => head,
-            () = cx.must_abort(&self.interrupts) => {
+            () = cx.must_abort(self.queue.interrupts()) => {
                 abort.cancel();
                 return cx.complete_aborted();
             }

@@ -165,7 +165,7 @@ impl ShardTask {
             biased;
             call_result = warm.call(request, deadline, view) => Some(call_result),
             // Boxed on first use, because most calls finish without waiting.
-            () = async { Box::pin(cx.must_abort(&self.interrupts)).await } => None,
+            () = async { Box::pin(cx.must_abort(self.queue.interrupts())).await } => None,
             never = async { Box::pin(cx.park(requests.as_deref(), &mut self.busy_permit)).await } => {
                 match never {}
             }

@@ -1,11 +1,12 @@
 //! Filters the headers and trailers that pass between callers and guests.
 
 use std::convert::Infallible;
+use std::fmt::{Display, Write};
 
 use axum::body::Body;
 use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
@@ -38,6 +39,8 @@ const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 
 /// Number of headers that a node adds to most responses: where the call ran, and the body's type and length.
 const ADDED_MAX: usize = 7;
+/// The usual total size of the values that say where a call ran.
+const LOCATION_BYTES: usize = 96;
 
 /// Hop-by-hop headers, and headers that the guest interface replaces.
 const HOP_BY_HOP: [&str; 12] = [
@@ -109,7 +112,11 @@ pub fn for_guest(headers: &HeaderMap, tokens: &AccessTokens) -> Vec<(String, Str
 pub fn from_guest(headers: Vec<(String, String)>, default_type: Option<&'static str>) -> HeaderMap {
     let mut forwarded_fields = HeaderMap::with_capacity(headers.len() + ADDED_MAX);
     for (name, value) in headers {
-        match (HeaderName::try_from(name), HeaderValue::from_bytes(&fields::to_bytes(&value))) {
+        let value = match value.is_ascii() {
+            true => HeaderValue::try_from(value),
+            false => HeaderValue::from_bytes(&fields::to_bytes(&value)),
+        };
+        match (HeaderName::try_from(name), value) {
             (Ok(name), Ok(value))
                 if is_forwardable(name.as_str()) && !ORIGIN_WIDE.contains(&name.as_str()) =>
             {
@@ -133,16 +140,22 @@ pub fn set_by_node(headers: &HeaderMap) -> HeaderMap {
 
 /// Adds the headers that say where a call ran.
 pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &View) {
-    if let Ok(node) = HeaderValue::try_from(location.node.to_string()) {
-        headers.insert(NODE, node);
+    // The values share one allocation.
+    let mut buffer = BytesMut::with_capacity(LOCATION_BYTES);
+    let mut add = |name, value: &dyn Display| {
+        if write!(buffer, "{value}").is_ok()
+            && let Ok(value) = HeaderValue::from_maybe_shared(buffer.split().freeze())
+        {
+            headers.insert(name, value);
+        }
+    };
+    add(NODE, &location.node);
+    if let Some(member) = view.members.get(&location.node) {
+        add(NODE_HTTP, &member.http);
     }
-    let member = view.members.get(&location.node);
-    if let Some(Ok(address)) = member.map(|member| HeaderValue::try_from(&member.http)) {
-        headers.insert(NODE_HTTP, address);
-    }
-    headers.insert(SHARD, HeaderValue::from(location.shard.0));
-    add_epoch(headers, location.epoch);
-    headers.insert(VERSION, HeaderValue::from(location.version));
+    add(SHARD, &location.shard.0);
+    add(EPOCH, &location.epoch.0);
+    add(VERSION, &location.version);
     if location.reply_source == ReplySource::Before {
         headers.insert(REPLAYED, HeaderValue::from_static("true"));
     }

@@ -157,8 +157,8 @@ fn parse_query(uri: &Uri) -> Result<(CallParams, Vec<&str>), Problem> {
     let (mut query, mut others) = (CallParams::default(), Vec::new());
     for pair in uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty()) {
         match pair.split_once('=') {
-            Some(("method", name)) => query.method = percent_decode(&name.replace('+', " "), "the method")?,
-            Some(("key", key)) => query.key = Some(percent_decode(&key.replace('+', " "), "the key")?),
+            Some(("method", name)) => query.method = form_decode(name, "the method")?,
+            Some(("key", key)) => query.key = Some(form_decode(key, "the key")?),
             _ => others.push(pair),
         }
     }
@@ -182,6 +182,14 @@ pub(super) fn percent_decode(part: &str, description: &str) -> Result<String, Pr
     bytes.map(String::from).map_err(|_| {
         Problem::new(Code::BadRequest, format!("{description} is not UTF-8 after percent-decoding"))
     })
+}
+
+/// Like [`percent_decode`], but `+` is a space.
+fn form_decode(part: &str, description: &str) -> Result<String, Problem> {
+    match part.contains('+') {
+        true => percent_decode(&part.replace('+', " "), description),
+        false => percent_decode(part, description),
+    }
 }
 
 /// Admits a call, reads its body and executes it. A guest's own errors are returned in `Ok`.
@@ -392,12 +400,11 @@ async fn read_body(
 ) -> Result<(Bytes, Fields), Problem> {
     let mut buffer = BytesMut::new();
     let mut trailers = Fields::new();
-    let end = Instant::now() + UPLOAD_TIMEOUT;
+    let mut now = Instant::now();
+    let end = now + UPLOAD_TIMEOUT;
     let timed_out =
         |_| Problem::new(Code::DeadlineExceeded, "timed out reading the body").executed(Executed::No);
-    while let Some(frame) =
-        timeout_at(end.min(Instant::now() + idle_max), body.frame()).await.map_err(timed_out)?
-    {
+    while let Some(frame) = timeout_at(end.min(now + idle_max), body.frame()).await.map_err(timed_out)? {
         let broken = |error| Problem::new(Code::BadRequest, format!("cannot read the body: {error}"));
         let data = match frame.map_err(broken)?.into_data() {
             Ok(data) => data,
@@ -415,6 +422,7 @@ async fn read_body(
             return Ok((data, trailers));
         }
         buffer.extend_from_slice(&data);
+        now = Instant::now();
     }
     Ok((buffer.freeze(), trailers))
 }

@@ -149,25 +149,25 @@ impl<I> TimeoutIo<I> {
         if self.timeouts_disabled {
             return Poll::Pending;
         }
-        while wait_start.elapsed() < limit {
+        loop {
+            let now = Instant::now();
             // The timer is shared with the other timeouts, so it advances in steps.
-            let step = limit.saturating_sub(wait_start.elapsed()).min(self.timeouts.head);
-            if self.timer.deadline() > Instant::now() + step || self.timer.is_elapsed() {
-                self.timer.as_mut().reset(Instant::now() + step);
+            let step = limit.saturating_sub(now - wait_start).min(self.timeouts.head);
+            if step.is_zero() {
+                return Poll::Ready(io::ErrorKind::TimedOut.into());
+            }
+            if self.timer.deadline() > now + step || self.timer.is_elapsed() {
+                self.timer.as_mut().reset(now + step);
             }
             ready!(self.timer.as_mut().poll(cx));
         }
-        Poll::Ready(io::ErrorKind::TimedOut.into())
     }
 
     /// Schedules another poll of the connection, within the head timeout.
     fn schedule_poll(&mut self, cx: &mut Context<'_>) {
-        let deadline = Instant::now() + self.timeouts.head;
-        if self.timer.deadline() > deadline {
-            self.timer.as_mut().reset(deadline);
-        }
+        // The timer is never set further ahead than that.
         while !self.timeouts_disabled && self.timer.as_mut().poll(cx).is_ready() {
-            self.timer.as_mut().reset(deadline);
+            self.timer.as_mut().reset(Instant::now() + self.timeouts.head);
         }
     }
 

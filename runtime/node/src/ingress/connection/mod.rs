@@ -216,13 +216,19 @@ async fn serve_one<I>(
     };
     let (requests, budget) = (Arc::downgrade(&active), ConnectionBudget::new(limits.unread_bytes.into()));
     let slots = Arc::new((Arc::clone(&slot), Arc::clone(&limits.subscriber_permits)));
+    let pauses = Arc::clone(&limits.timeouts.pauses);
     let service = service_fn(move |request: Request<Incoming>| {
         let slots = Arc::clone(&slots);
         let mut routes = routes.clone();
         let drain_token = drain_token.clone();
         let (activity, budget) = (ActivityToken::clone(&active), Arc::clone(&budget));
         let is_http1 = request.version() < Version::HTTP_2;
+        let may_be_abandoned = !is_http1 && pauses.was_paused();
         async move {
+            if may_be_abandoned {
+                // hyper notices a reset stream only while the request waits, and a call may start at once.
+                tokio::task::yield_now().await;
+            }
             let hold = || ActivityToken::clone(&activity);
             let (unread, expects_continue) =
                 (UnreadTracker::default(), request.headers().contains_key(header::EXPECT));
@@ -267,8 +273,10 @@ async fn serve_one<I>(
         .serve_connection(TokioIo::new(ErrorBodyIo::new(io)), service);
     let is_complete = {
         let mut serve_future = pin!(poll_fn(|cx| connection.poll_without_shutdown(cx)));
+        // All connections share the lock of the parent token.
+        let close = shutdown.close.child_token();
         let poll_tick = async || {
-            shutdown.close.cancelled().await;
+            close.cancelled().await;
             sleep(SHUTDOWN_POLL_INTERVAL).await;
         };
         loop {

@@ -53,6 +53,8 @@ pub struct NodeCore<R: Rules = AllRules> {
     stalls: StallDetector,
     windows: SendWindows,
     outbox: NodeOutbox,
+    /// An empty buffer for the effects of one shard.
+    effects: Vec<ShardEffect>,
     reports: PendingReports,
 }
 
@@ -126,6 +128,7 @@ impl<R: Rules> NodeCore<R> {
             stalls: StallDetector::default(),
             windows: SendWindows::default(),
             outbox: NodeOutbox::default(),
+            effects: Vec::new(),
             reports: PendingReports::default(),
         }
     }
@@ -146,12 +149,12 @@ impl<R: Rules> NodeCore<R> {
             NodeEvent::Leader(leader) => self.handle_leader_change(now, control, leader, commands),
             NodeEvent::Message { from, message } => self.handle_message(now, control, from, message),
             NodeEvent::Durable { upto } => self.handle_durable(now, control, upto),
-            NodeEvent::Batches { batches } => {
-                let mut by_shard: BTreeMap<ShardEpoch, Vec<Arc<[u8]>>> = BTreeMap::new();
-                for (shard, batch) in batches {
-                    by_shard.entry(shard).or_default().push(batch);
-                }
-                for (ShardEpoch { shard, epoch }, batches) in by_shard {
+            NodeEvent::Batches { mut batches } => {
+                // The sort is stable, so each shard's batches stay in order.
+                batches.sort_by_key(|(shard, _)| *shard);
+                for group in batches.chunk_by(|a, b| a.0 == b.0) {
+                    let ShardEpoch { shard, epoch } = group[0].0;
+                    let batches = group.iter().map(|(_, batch)| Arc::clone(batch));
                     self.step_shard(now, shard, |core, cx, out| core.append_batches(cx, epoch, batches, out));
                 }
             }
@@ -243,15 +246,14 @@ impl<R: Rules> NodeCore<R> {
     ) -> T {
         let cx = self.context(now);
         let Some(core) = self.shards.get_mut(shard.index()) else { return T::default() };
-        let mut effects = Vec::new();
-        let result = step(core, &cx, &mut effects);
+        let result = step(core, &cx, &mut self.effects);
         core.check_invariants(self.rules);
         if core.is_busy() {
             self.reports.busy.insert(shard);
         } else {
             self.reports.busy.remove(&shard);
         }
-        for effect in effects {
+        for effect in self.effects.drain(..) {
             match effect {
                 ShardEffect::Seal(_) | ShardEffect::Write(_)
                     if self.writes.queue.back() != Some(&(cx.seq, shard)) =>

@@ -94,10 +94,10 @@ impl NodeOutbox {
         if has_write {
             commands.push(NodeCommand::Write { seq, records });
         }
-        for (to, ranges) in std::mem::take(&mut self.appends) {
+        for (to, ranges) in take_lists(&mut self.appends) {
             split(ranges, |ranges| commands.push(NodeCommand::SendAppends { to, ranges }));
         }
-        for (to, replies) in std::mem::take(&mut self.append_replies) {
+        for (to, replies) in take_lists(&mut self.append_replies) {
             split(replies, |replies| send(commands, to, PeerMessage::Appended { disk, replies }));
         }
         for (to, fetches) in std::mem::take(&mut self.fetches) {
@@ -119,6 +119,11 @@ impl NodeOutbox {
         }
         has_write
     }
+}
+
+/// Takes each node's list, and keeps the map's memory for the next step.
+fn take_lists<T>(lists: &mut BTreeMap<NodeId, Vec<T>>) -> impl Iterator<Item = (NodeId, Vec<T>)> {
+    std::iter::from_fn(|| lists.pop_first())
 }
 
 /// Sends confirmations to the leader.
