@@ -1,6 +1,7 @@
 //! Accepts incoming connections and streams, and enforces who may connect and what they may open.
 
 use std::future::pending;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,11 +12,12 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::class::TrafficClass;
-use crate::connection::close_code;
+use crate::connection::{PeerConnection, close_code};
+use crate::error::PeerTarget;
 use crate::frame::{FrameError, StreamType};
+use crate::link::{LinkOrigin, PeerLink};
 use crate::member::peer_chain;
 use crate::name::certificate_ids;
-use crate::offer;
 use crate::reader::{FrameReadError, read_stream_header};
 use crate::server_state::HANDSHAKES_MAX;
 use crate::server_state::ServerState;
@@ -174,7 +176,7 @@ async fn serve_stream(
                 .await
         }
         Ok(Ok((_, StreamType::Tunnel))) => return serve_tunnel(&server, &caller, send, receive).await,
-        Ok(Ok((_, StreamType::Offer))) => return offer::borrow(&server, &caller, connection, send).await,
+        Ok(Ok((_, StreamType::Offer))) => return borrow(&server, &caller, connection, send).await,
         Ok(Ok((class, StreamType::Dedicated))) => {
             serve_dedicated(&server, &caller, class, send, receive).await
         }
@@ -184,6 +186,22 @@ async fn serve_stream(
     if let Err(error) = serve_result {
         close_on_violation(&connection, &caller, &error);
     }
+}
+
+/// Borrows an offered connection until it ends, or declines it.
+async fn borrow(server: &ServerState, caller: &IncomingPeer, connection: Connection, offer: SendStream) {
+    // A connection with an earlier certificate would not be renewed.
+    let fingerprint = caller.local_fingerprint.filter(|presented| Some(*presented) == server.fingerprint());
+    let (Some(node), Some(fingerprint)) = (caller.from, fingerprint) else { return };
+    let address = SocketAddr::new(caller.address.ip().to_canonical(), caller.address.port());
+    let link = PeerLink::new(
+        PeerConnection { connection, peer: PeerTarget::Node(node) },
+        LinkOrigin::Borrowed { _offer: offer },
+        fingerprint,
+        Arc::clone(&server.options),
+        server.threads.clone(),
+    );
+    server.remote_peers.get_or_add(node, &server.options).run_borrowed(&server.options, address, link).await;
 }
 
 /// Serves a tunnel. If no permit is available, closes it without reading anything.

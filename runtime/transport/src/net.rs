@@ -27,6 +27,7 @@ use crate::incoming::{peer_node_id, run_accept_loop};
 use crate::link::LINGER;
 use crate::member::MemberConfig;
 use crate::name::{join_name, node_name};
+use crate::offer::offer_to;
 use crate::options::PeerOptions;
 #[cfg(feature = "failpoints")]
 use crate::partitions::Partitions;
@@ -253,8 +254,8 @@ impl PeerNet {
     }
 
     /// Sends a one-way message. Messages of one class to one peer arrive in order. If the connection breaks,
-    /// messages in flight are lost, but later ones may still arrive. If it is replaced, later ones may overtake
-    /// them. Fails if the message cannot be queued before the deadline.
+    /// messages in flight are lost, but later ones may still arrive. If it is replaced, later ones may
+    /// overtake them. Fails if the message cannot be queued before the deadline.
     ///
     /// # Cancel safety
     /// If the future is dropped, the message may or may not be sent.
@@ -306,7 +307,7 @@ impl PeerNet {
             config: client_config(config, options),
             fingerprint: NO_FINGERPRINT,
             server_name: join_name(token.cluster()),
-            server: None,
+            offer: None,
             options: Arc::clone(options),
             threads: self.threads().clone(),
         };
@@ -400,7 +401,7 @@ impl PeerNet {
             config: member.client.clone(),
             fingerprint: member.fingerprint,
             server_name: node_name(member.cluster, node),
-            server: (member.node < node).then(|| self.inner.server.subscribe()),
+            offer: (member.node < node).then(|| offer_to(node, self.inner.server.subscribe())),
             options: Arc::clone(&self.inner.options),
             threads: self.threads().clone(),
         })

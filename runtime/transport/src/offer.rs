@@ -1,32 +1,36 @@
 //! Lets two nodes use one connection, so that requests, replies, appends and acknowledgements share packets.
 //!
-//! Either node dials when it has no connection. The node with the lower ID *offers* its connection, by opening
-//! a stream. The other node borrows it and retires its own, and ends that stream when it no longer uses the
-//! connection. It declines a connection from an address that it would not have dialled, so an offer never
-//! changes which process gets a message.
+//! Either node dials when it has no connection. The node with the lower ID *offers* its connection, by
+//! opening a stream. The other node borrows it and retires its own, and ends that stream when it no longer
+//! uses the connection. It declines a connection from an address that it would not have dialled, so an offer
+//! never changes which process gets a message.
 
-use std::net::SocketAddr;
 use std::sync::{Arc, Weak};
 
-use quinn::{Connection, SendStream, VarInt};
+use futures::FutureExt;
+use quinn::{Connection, VarInt};
 use shardloom_sharding::ids::NodeId;
 use tokio::sync::watch;
 
 use crate::class::TrafficClass;
-use crate::connection::{CloseGuard, PeerConnection};
-use crate::error::PeerTarget;
+use crate::connection::CloseGuard;
 use crate::frame::{StreamType, encode_stream_header};
 use crate::incoming::serve_streams;
-use crate::link::{LinkOrigin, PeerLink};
+use crate::peer::OfferFn;
 use crate::quic::STREAMS_MAX;
 use crate::server_state::ServerState;
 use crate::stream_server::IncomingPeer;
 
+/// Returns the function that offers each connection that this node dials to `peer`.
+pub(crate) fn offer_to(peer: NodeId, server: watch::Receiver<Weak<ServerState>>) -> OfferFn {
+    Arc::new(move |connection, guard| offer(server.clone(), peer, connection, guard).map(drop).boxed())
+}
+
 /// Offers a dialled connection as soon as this node serves, and serves the streams that `peer` opens on it.
-pub(crate) async fn offer(
+async fn offer(
     mut server: watch::Receiver<Weak<ServerState>>,
     peer: NodeId,
-    connection: &Connection,
+    connection: Connection,
     guard: Weak<CloseGuard>,
 ) -> Option<()> {
     let server = tokio::select! {
@@ -42,27 +46,6 @@ pub(crate) async fn offer(
         drop(guard);
     };
     let caller = IncomingPeer::new(Some(peer), connection.remote_address(), None, &server.options);
-    serve_streams(&server, connection, caller, returned).await;
+    serve_streams(&server, &connection, caller, returned).await;
     Some(())
-}
-
-/// Borrows an offered connection until it ends, or declines it.
-pub(crate) async fn borrow(
-    server: &ServerState,
-    caller: &IncomingPeer,
-    connection: Connection,
-    offer: SendStream,
-) {
-    // A connection with an earlier certificate would not be renewed.
-    let fingerprint = caller.local_fingerprint.filter(|presented| Some(*presented) == server.fingerprint());
-    let (Some(node), Some(fingerprint)) = (caller.from, fingerprint) else { return };
-    let address = SocketAddr::new(caller.address.ip().to_canonical(), caller.address.port());
-    let link = PeerLink::new(
-        PeerConnection { connection, peer: PeerTarget::Node(node) },
-        LinkOrigin::Borrowed { _offer: offer },
-        fingerprint,
-        Arc::clone(&server.options),
-        server.threads.clone(),
-    );
-    server.remote_peers.get_or_add(node, &server.options).run_borrowed(&server.options, address, link).await;
 }

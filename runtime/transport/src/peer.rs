@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use quinn::{ClientConfig, Connection, Endpoint};
 use shardloom_sharding::ids::NodeId;
@@ -16,9 +17,7 @@ use crate::class::TrafficClass;
 use crate::connection::{CloseGuard, PeerConnection, close_code, rejection_reason, supports_offers};
 use crate::error::{Delivery, PeerTarget, TransportError};
 use crate::link::{LinkOrigin, PeerLink, release};
-use crate::offer::offer;
 use crate::options::PeerOptions;
-use crate::server_state::ServerState;
 use crate::threads::NodeThreads;
 use crate::tunnel::TUNNELS_MAX;
 
@@ -72,6 +71,9 @@ pub(crate) struct DialAttempt {
     failures: u32,
 }
 
+/// Offers a connection to its peer, and serves it until the peer returns it.
+pub(crate) type OfferFn = Arc<dyn Fn(Connection, Weak<CloseGuard>) -> BoxFuture<'static, ()> + Send + Sync>;
+
 /// The endpoint and configuration needed to dial a peer.
 #[derive(Clone)]
 pub(crate) struct Dialler {
@@ -81,7 +83,7 @@ pub(crate) struct Dialler {
     pub(crate) fingerprint: [u8; 32],
     pub(crate) server_name: String,
     /// Set if the connection is to be offered to the peer.
-    pub(crate) server: Option<watch::Receiver<Weak<ServerState>>>,
+    pub(crate) offer: Option<OfferFn>,
     pub(crate) options: Arc<PeerOptions>,
     pub(crate) threads: NodeThreads,
 }
@@ -193,8 +195,8 @@ impl RemotePeer {
         }
     }
 
-    /// Switches to a connection that the peer has dialled from `address`, and runs until it ends. Does nothing if
-    /// this node is using another address.
+    /// Switches to a connection that the peer has dialled from `address`, and runs until it ends. Does
+    /// nothing if this node is using another address.
     pub(crate) async fn run_borrowed(&self, options: &PeerOptions, address: SocketAddr, link: PeerLink) {
         let connection = link.conn.connection.clone();
         let mut previous = ConnectionState::Idle;
@@ -335,9 +337,13 @@ impl RemotePeer {
         );
         let peer = Arc::clone(self);
         let options = Arc::clone(&dialler.options);
-        let server = dialler.server.clone().filter(|_| supports_offers(&connection));
+        let offer = dialler.offer.clone().filter(|_| supports_offers(&connection));
         let task = async move {
-            let share = async { offer(server?, peer.node, &connection, weak_guard).await };
+            let share = async {
+                if let Some(offer) = offer {
+                    offer(connection.clone(), weak_guard).await;
+                }
+            };
             tokio::join!(peer.run_link(&options, connection.clone(), address, failures), share);
         };
         (Arc::new(link), task)

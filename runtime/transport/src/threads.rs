@@ -6,8 +6,9 @@
 //! runs on a call thread. The cluster threads take over any task that the call threads have left waiting for
 //! a whole [`TAKEOVER_INTERVAL`], along with the tasks that it wakes.
 //!
-//! A shared task is one future behind a lock. The [turn loop](crate::turn) polls it on the call threads, and a
-//! tokio task of its own polls it on the cluster threads. So one slow task does not stall the others for long.
+//! A shared task is one future behind a lock. The [turn loop](crate::turn) polls it on the call threads, and
+//! a tokio task of its own polls it on the cluster threads. So one slow task does not stall the others for
+//! long.
 
 use std::cell::Cell;
 use std::panic::{AssertUnwindSafe, resume_unwind};
@@ -82,8 +83,8 @@ impl NodeThreads {
 
     /// Runs the turn loop. Must be polled on the call threads.
     pub(crate) async fn run_turns(self) {
-        // A task that ran out of tokio's budget would be woken only when its call thread is idle, and the cluster
-        // threads would not see it waiting. The loop has limits of its own.
+        // A task that ran out of tokio's budget would be woken only when its call thread is idle, and the
+        // cluster threads would not see it waiting. The loop has limits of its own.
         run_on_call_threads(unconstrained(async move { self.0.turn.run(self.cluster()).await })).await;
     }
 

@@ -1,8 +1,8 @@
 //! Non-blocking one-way messages to peers.
 //!
-//! A message normally goes straight to its stream. The protocol shells must not stall on an unresponsive peer,
-//! so a message that would have to wait goes to the peer's bounded backlog instead. Messages are dropped if
-//! that is full or the connection is lost. The protocol retransmits anything that matters.
+//! A message normally goes straight to its stream. The protocol shells must not stall on an unresponsive
+//! peer, so a message that would have to wait goes to the peer's bounded backlog instead. Messages are
+//! dropped if that is full or the connection is lost. The protocol retransmits anything that matters.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

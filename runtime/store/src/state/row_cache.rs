@@ -142,8 +142,8 @@ impl RowCache {
     }
 
     /// Invalidates a key that a transaction writes. If the key was cached, returns the row to insert after
-    /// the commit, so that frequently used rows are never read from the disk. A deleted key is not cached, because
-    /// most are queue entries that are never read again.
+    /// the commit, so that frequently used rows are never read from the disk. A deleted key is not cached,
+    /// because most are queue entries that are never read again.
     pub(super) fn invalidate(
         &self,
         cache: &GroupCache,

@@ -46,9 +46,9 @@ fn disk_bytes(location: RecordLocation, payload: Option<&Bytes>) -> u64 {
     }
 }
 
-/// Halves the capacity of a queue that is mostly empty. Otherwise each log would keep the memory of the longest
-/// backlog that it has ever had.
-fn release_capacity<T>(queue: &mut VecDeque<T>) {
+/// Halves the capacity of a queue that is mostly empty. Otherwise each log would keep the memory of the
+/// longest backlog that it has ever had.
+pub(super) fn release_capacity<T>(queue: &mut VecDeque<T>) {
     const CAPACITY_MIN: usize = 8;
     if queue.capacity() > CAPACITY_MIN.max(4 * queue.len()) {
         queue.shrink_to(queue.capacity() / 2);

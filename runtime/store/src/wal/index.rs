@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 
-use super::entries::{DiskLocation, LogEntries, RecordLocation};
+use super::entries::{DiskLocation, LogEntries, RecordLocation, release_capacity};
 use super::error::WalError;
 use super::record::{DiskRecord, LogId, RECORD_HEADER_BYTES, Record, RecordKind};
 
@@ -327,6 +327,7 @@ impl WalIndex {
                 return;
             }
         }
+        release_capacity(&mut self.cached_order);
         if self.cached_order.len() > self.cached_payloads * 2 + STALE_CACHE_KEYS_MAX {
             let logs = &self.logs;
             self.cached_order

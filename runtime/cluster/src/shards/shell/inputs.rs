@@ -1,8 +1,8 @@
 //! The shell's part of a turn of the transport's turn loop.
 //!
 //! Messages are handled as they arrive, because they may commit calls whose replies then leave in the same
-//! turn. The writes of calls are appended in one step, which costs one message per peer regardless of its size.
-//! All of them share one sync.
+//! turn. The writes of calls are appended in one step, which costs one message per peer regardless of its
+//! size. All of them share one sync.
 
 use std::pin::pin;
 

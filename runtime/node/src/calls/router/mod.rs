@@ -631,7 +631,8 @@ async fn dispatch(
     }
 }
 
-/// A client's call has an async task to itself. The node's own calls share one, and would not run in parallel.
+/// A client's call has an async task to itself. The node's own calls share one, and would not run in
+/// parallel.
 fn task_start(call: &CallRequest) -> TaskStart {
     match call.kind {
         CallKind::Call if call.streamed_bodies.is_none() => TaskStart::Inline,

@@ -118,8 +118,8 @@ impl OutputGate {
         }
     }
 
-    /// Moves the held results to a gate of their own. Does not if the shard is far ahead of its disks, so that
-    /// [`GATED_MAX`] still slows down a busy object.
+    /// Moves the held results to a gate of their own. Does not if the shard is far ahead of its disks, so
+    /// that [`GATED_MAX`] still slows down a busy object.
     pub fn hand_over(&mut self) -> Option<OutputGate> {
         let uncommitted_count =
             self.waiting.back()?.position.0.saturating_sub(self.committed.as_ref()?.borrow().0);

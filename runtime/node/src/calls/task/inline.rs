@@ -1,9 +1,9 @@
 //! Runs the call of an idle object in the async task that received it.
 //!
-//! The object's [`ShardTask`] is registered as usual (rule 27), but it is polled once before it is spawned. Most
-//! calls reach the output gate in that poll. The caller then waits for the commit itself, and the shard task ends
-//! without having been spawned. It is spawned if the call has to wait for anything else, so a caller that
-//! disconnects or stalls never affects a running call or its object.
+//! The object's [`ShardTask`] is registered as usual (rule 27), but it is polled once before it is spawned.
+//! Most calls reach the output gate in that poll. The caller then waits for the commit itself, and the shard
+//! task ends without having been spawned. It is spawned if the call has to wait for anything else, so a
+//! caller that disconnects or stalls never affects a running call or its object.
 
 use std::sync::Arc;
 

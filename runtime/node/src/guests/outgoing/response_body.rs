@@ -1,5 +1,5 @@
-//! Passes a response body to a guest. Each read costs an interpreted guest hundreds of microseconds, so a read
-//! returns all chunks that have arrived. It never waits for more.
+//! Passes a response body to a guest. Each read costs an interpreted guest hundreds of microseconds, so a
+//! read returns all chunks that have arrived. It never waits for more.
 
 use std::future::poll_fn;
 use std::pin::pin;
@@ -117,8 +117,9 @@ impl BufferEnd {
     }
 }
 
-/// Runs a connection together with the future that fills its body. hyper passes on one chunk per poll, so the two
-/// alternate until neither can continue. If they yielded in between, the guest would read each chunk alone.
+/// Runs a connection together with the future that fills its body. hyper passes on one chunk per poll, so the
+/// two alternate until neither can continue. If they yielded in between, the guest would read each chunk
+/// alone.
 pub(super) async fn drive(connection: impl Future<Output = ()>, fill: impl Future<Output = ()>) {
     let mut both = pin!(join(connection, fill));
     let wakes = Arc::<WakeFlag>::default();

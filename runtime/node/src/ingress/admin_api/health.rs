@@ -15,8 +15,8 @@ use crate::objects::timers::warnings::count_rows;
 use crate::operate::status::state_limit;
 use crate::server::NodeServer;
 
-/// `GET /healthz`: succeeds as long as the process is running. A header lets clients leave a former owner that is
-/// cut off from its cluster.
+/// `GET /healthz`: succeeds as long as the process is running. A header lets clients leave a former owner
+/// that is cut off from its cluster.
 pub async fn healthz(State(server): State<Arc<NodeServer>>) -> Response {
     health_response(server.cluster.view().lease_live)
 }
