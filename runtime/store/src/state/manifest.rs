@@ -132,7 +132,13 @@ pub(super) fn read(tables: &Arc<TableDir>) -> Result<Option<Layout>, DbError> {
         postcard::from_bytes(body).ok().and_then(|stored| load(tables, stored)).ok_or_else(damaged)?;
     let contents = encode(&layout);
     if files.iter().filter(|file| **file == contents).count() < FILES.len() {
-        tracing::warn!(dir = %dir.display(), "rewriting a missing, outdated or damaged copy of the manifest");
+        match files.iter().all(|file| *file == contents) {
+            // Release 0.1.0 wrote only one file.
+            true => tracing::info!(dir = %dir.display(), "writing a second copy of the manifest"),
+            false => {
+                tracing::warn!(dir = %dir.display(), "rewriting an outdated or damaged copy of the manifest")
+            }
+        }
         match write(dir, &contents) {
             // The next commit writes both files.
             Err(error) if error.is_no_space() => {}

@@ -45,9 +45,18 @@ impl KeyFile {
             .filter_map(|(line, sum)| (checksum(line) == sum).then_some(line));
         // A verified key replaces an unverified one.
         let by_id = texts[0].lines().chain(verified).filter_map(parse_line).collect();
-        if texts != encode(&by_id) {
+        let expected = encode(&by_id);
+        if texts != expected {
             let result = replace(&file, &by_id);
-            tracing::warn!(?result, "rewriting a missing, outdated or damaged copy of the encryption keys");
+            // Release 0.1.0 wrote only the first file.
+            if texts[0] == expected[0] && texts[1].is_empty() && result.is_ok() {
+                tracing::info!("wrote a second copy of the encryption keys");
+            } else {
+                tracing::warn!(
+                    ?result,
+                    "rewriting a missing, outdated or damaged copy of the encryption keys"
+                );
+            }
         }
         *self.keys() = KeyFileState { file: Some(file), by_id };
         Ok(())
