@@ -1,6 +1,9 @@
 //! Uploads components to a cluster.
 
 use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
+use shardloom_api::status::STATUS;
+use shardloom_control::features;
+use shardloom_host::{inspect, level_11_import};
 use shardloom_protocol::digest::Digest;
 
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
@@ -22,4 +25,27 @@ pub(crate) fn upload_bytes(
     let upload_result = client.send_json::<Uploaded>(outgoing);
     bar.finish_and_clear();
     upload_result.map(drop)
+}
+
+/// Fails if a node is too old for the component's imports. Such a node would suggest
+/// `--allow-missing-imports`, and its calls would then trap. All other errors are left to the upload.
+pub(crate) fn check_node_builds(client: &Client, component: &[u8]) -> anyhow::Result<()> {
+    let imports = inspect(component).map(|inspection| inspection.imports).unwrap_or_default();
+    let imports = Vec::from_iter(imports.into_iter().map(|(name, _)| name));
+    let Some(interface) = level_11_import(&imports) else { return Ok(()) };
+    // The token may be limited to one workload.
+    let Ok(status) = client.read(&STATUS) else { return Ok(()) };
+    let level = features::FRAME_AND_TEXT_IMPORTS.0;
+    let outdated = status
+        .value
+        .nodes
+        .iter()
+        .filter(|node| node.build.as_ref().is_some_and(|build| build.formats < level));
+    let names = Vec::from_iter(outdated.map(|node| node.name.as_str()));
+    anyhow::ensure!(
+        names.is_empty(),
+        "`{interface}` requires format level {level}: first upgrade {}",
+        names.join(", ")
+    );
+    Ok(())
 }

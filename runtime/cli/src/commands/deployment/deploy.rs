@@ -23,7 +23,7 @@ use crate::global::Global;
 pub(crate) use crate::project::is_built_in;
 use crate::project::{Project, ProjectKind};
 use crate::prompt::PromptMode;
-use crate::upload::upload_bytes;
+use crate::upload::{check_node_builds, upload_bytes};
 use crate::{access_changes, progress};
 
 /// The largest file that the CLI uploads. Nodes have their own, lower limit.
@@ -226,6 +226,7 @@ pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyho
     if bytes.is_empty() {
         bail!("{display_path} is empty");
     }
+    check_node_builds(client, &bytes).with_context(|| display_path.to_string())?;
     let digest = Digest(Sha256::digest(&bytes).into());
     upload_bytes(client, &digest, &bytes, query).with_context(|| display_path.to_string())?;
     Ok(digest)
