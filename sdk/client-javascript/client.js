@@ -12,6 +12,7 @@ import { forQuery, fromNetworkError, fromResponse, retryAfter, toError } from ".
 import { Feed } from "./feed.js";
 import { watchNode } from "./liveness.js";
 import { objectProxy } from "./object.js";
+import { checkTimeout, warnOfUnknown } from "./options.js";
 import { OwnerWatch } from "./owner-watch.js";
 import { sleep } from "./reconnect.js";
 import { FALLBACK_MS_MIN, Router } from "./routing.js";
@@ -87,7 +88,8 @@ export class Client {
   #ownerWatches;
   #current = 0;
 
-  constructor(servers, { triesMax = 8, token, WebSocket, routing = "safe" } = {}) {
+  constructor(servers, { triesMax = 8, token, WebSocket, routing = "safe", ...unknown } = {}) {
+    warnOfUnknown(unknown);
     this.#nodes = (typeof servers === "string" ? [servers] : [...servers]).map(nodeOrigin);
     if (this.#nodes.length === 0) throw new TypeError("at least one node URL is required");
     this.#triesMax = triesMax;
@@ -106,7 +108,8 @@ export class Client {
     return this.#call(workload, key, method, body, { ...options, timeout });
   }
 
-  #call(workload, key, method, body, { idempotencyKey, timeout, headers = {}, signal }) {
+  #call(workload, key, method, body, { idempotencyKey, timeout, headers = {}, signal, ...unknown }) {
+    warnOfUnknown(unknown);
     const sent = new Headers(headers);
     if (idempotencyKey !== undefined) sent.set("idempotency-key", idempotencyKey);
     const request = { method: "POST", body, headers: sent, signal };
@@ -141,6 +144,7 @@ export class Client {
 
   /** Without a timeout, the node applies the workload's timeout to each attempt. */
   async #send({ workload, key, method }, request, timeout, idempotencyKey) {
+    checkTimeout(timeout);
     const target = callTarget(workload, key, method);
     const { signal } = request;
     const hasTimeout = timeout !== undefined;

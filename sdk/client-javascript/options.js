@@ -1,0 +1,25 @@
+// Checks options for the mistakes that plain JavaScript does not report.
+
+/** Maximum number of different warnings, so that generated names cannot fill the memory or the log. */
+const WARNINGS_MAX = 20;
+/** @type {Set<string>} */
+const warned = new Set();
+
+/**
+ * Logs each unknown option once. It is not an error, because release 0.1.0 ignored such options.
+ * @param {object} unknown The options that remain after the known ones.
+ */
+export function warnOfUnknown(unknown) {
+  for (const name of Object.keys(unknown)) {
+    if (warned.has(name) || warned.size >= WARNINGS_MAX) continue;
+    warned.add(name);
+    console.warn(`shardloom: ignoring the unknown option "${name}"`);
+  }
+}
+
+/** @param {unknown} timeout */
+export function checkTimeout(timeout) {
+  if (timeout !== undefined && Number.isNaN(Number(timeout))) {
+    throw new TypeError(`timeout must be a number of milliseconds, got ${String(timeout)}`);
+  }
+}
