@@ -71,7 +71,7 @@ impl Probe {
         let is_transient = problem["retryable"] == true
             || problem["code"] == "resharding"
             || problem["executed"] == "unknown";
-        ensure!(is_transient, "node-{} rejects a valid call for good: {problem}", self.node + 1);
+        ensure!(is_transient, "node-{} permanently rejects a valid call: {problem}", self.node + 1);
         Ok(Some(reply.text()))
     }
 
