@@ -334,18 +334,18 @@ impl Shell {
     }
 
     fn node_step(&mut self, event: NodeEvent) {
-        let now = self.check_machine_pause();
+        self.check_machine_pause();
         let applied = self.parts.applied.read();
         if let Some(state) = &applied.control {
-            self.parts.node.step(now, &state.shards, event, &mut self.node_commands);
+            self.parts.node.step(clock::now(), &state.shards, event, &mut self.node_commands);
         }
     }
 
     fn leader_step(&mut self, event: LeaderEvent) {
-        let now = self.check_machine_pause();
+        self.check_machine_pause();
         let applied = self.parts.applied.read();
         if let Some(state) = &applied.control {
-            self.parts.leader.step(now, &state.shards, event, &mut self.leader_commands);
+            self.parts.leader.step(clock::now(), &state.shards, event, &mut self.leader_commands);
         }
     }
 

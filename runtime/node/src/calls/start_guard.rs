@@ -58,10 +58,9 @@ impl StartGuard {
     /// Returns whether an attempt of request `id` may start now, in `epoch`.
     pub fn allows(&self, id: u128, limit: &StartLimit, epoch: Epoch) -> bool {
         // Fences are checked first: if an overflow has dropped one, the new incarnation is visible below.
-        let time = clock::now();
-        let is_fenced = time.0 < self.fences_expire.load(Ordering::SeqCst)
+        let is_fenced = clock::now().0 < self.fences_expire.load(Ordering::SeqCst)
             && self.fences().blocks(AllRules, RequestId(id), limit);
-        let now = ClockReading { incarnation: self.incarnation.load(Ordering::SeqCst), time };
-        !is_fenced && limit.allows(AllRules, now, epoch)
+        // Read the clock again: a fence may have expired and been dropped since the first reading.
+        !is_fenced && limit.allows(AllRules, self.now(), epoch)
     }
 }

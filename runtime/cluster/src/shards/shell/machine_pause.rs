@@ -2,22 +2,23 @@
 
 use shardloom_sharding::protocol::leader::LeaderEvent;
 use shardloom_sharding::protocol::node::NodeEvent;
-use shardloom_sharding::protocol::timing::Time;
 
 use super::Shell;
+use crate::clock;
 
 /// Log filters refer to this target, so it does not follow the module path.
 const LOG_TARGET: &str = "shardloom_cluster::shards::shell::standstill";
 
 impl Shell {
-    /// Checks whether the machine was paused, and notifies the cores if so. Returns the current time.
-    pub(super) fn check_machine_pause(&mut self) -> Time {
-        let (now, span) = self.parts.serving.pause_detector().read();
+    /// Checks whether the machine was paused, and notifies the cores if so.
+    pub(super) fn check_machine_pause(&mut self) {
+        let (_, span) = self.parts.serving.pause_detector().read();
         if span.is_zero() {
-            return now;
+            return;
         }
         let ms = span.as_millis();
         tracing::warn!(target: LOG_TARGET, ms, "the wall clock was set forward: this machine may have been paused");
+        let now = clock::now();
         self.parts.driver.record_stall(now);
         let applied = self.parts.applied.read();
         if let Some(state) = &applied.control {
@@ -28,6 +29,5 @@ impl Shell {
         // Shorten the lease first. Briefly subtracting the pause twice is harmless.
         self.parts.serving.set_lease(self.parts.node.lease_until());
         self.parts.serving.pause_detector().account_for(span);
-        now
     }
 }
