@@ -56,7 +56,7 @@ pub(crate) struct PeerLink {
     /// Whether the peer understands cancel frames.
     can_cancel: bool,
     origin: LinkOrigin,
-    /// Has a receiver for each open tunnel, and closes when the link is dropped.
+    /// A channel with one receiver per open tunnel. It closes when the link is dropped.
     users: watch::Sender<()>,
     shared: [OnceLock<SendQueue>; TrafficClass::ALL.len()],
     tasks: Mutex<JoinSet<()>>,
@@ -295,7 +295,7 @@ pub(crate) async fn retire(link: Arc<PeerLink>) {
     }
 }
 
-/// Drops a link that an offer has replaced. Unlike [`retire`], it cuts nothing short.
+/// Drops a link that an offer has replaced. A dialled link stays open until its tunnels have closed.
 pub(crate) async fn release(link: Arc<PeerLink>) {
     sleep(LINGER).await;
     // The peer is retiring an earlier offer, and must not wait for tunnels.

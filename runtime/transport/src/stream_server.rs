@@ -124,8 +124,8 @@ pub(crate) async fn serve_shared(
                 stream.finish_handler(handled);
             }
             frame = reader.frame(), if stream.batch_has_capacity() => match frame {
-                Ok(Some(frame)) => {
-                    if let Err(error) = stream.handle_frames(frame, &mut reader).await {
+                Ok(Some((header, body))) => {
+                    if let Err(error) = stream.handle_frames(header, body, &mut reader).await {
                         break Err(error);
                     }
                 }
@@ -156,10 +156,11 @@ struct SharedStream<'a> {
 }
 
 impl SharedStream<'_> {
-    /// Handles a frame, and those that have arrived with it.
+    /// Handles a frame, and any further frames that are already buffered.
     async fn handle_frames(
         &mut self,
-        (header, body): (FrameHeader, Bytes),
+        header: FrameHeader,
+        body: Bytes,
         reader: &mut FrameReader,
     ) -> Result<(), FrameError> {
         let now = Instant::now();

@@ -164,7 +164,9 @@ impl ShardLogs {
     /// order. Submit them immediately, because the next call depends on them. Fails if the core installs a
     /// snapshot that has not arrived.
     pub(crate) fn translate(&mut self, records: Vec<CoreRecord>) -> Result<Vec<Vec<Record>>, StateError> {
-        let (mut submissions, mut out, mut bytes) = (Vec::new(), Vec::with_capacity(records.len()), 0);
+        let mut submissions = Vec::new();
+        let mut out = Vec::with_capacity(records.len());
+        let mut bytes = 0;
         self.forget_fresh();
         for record in records {
             let start_index = out.len();

@@ -24,8 +24,8 @@ pub const CAUGHT_UP_LAG_MAX: u64 = 64;
 /// Learners are dropped if the leader has not requested them for this long, because it has aborted the move
 /// or planned another one.
 const LEARNER_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long the commit position waits for an append to carry it, before it is sent in an empty one. No reply
-/// depends on it: a follower needs it only to apply its entries.
+/// The delay before the commit position is sent in an empty append, if no other append carries it. No reply
+/// depends on it: a follower needs the position only to apply its entries.
 const COMMIT_NOTICE_DELAY: Duration = Duration::from_millis(500);
 
 /// An owner's progress from recovery to serving.

@@ -118,9 +118,9 @@ impl OutputGate {
         }
     }
 
-    /// Moves the held results to a gate of their own. Does not if the shard is far ahead of its disks, so
-    /// that [`GATED_MAX`] still slows down a busy object.
-    pub fn hand_over(&mut self) -> Option<OutputGate> {
+    /// Moves the held results to a new gate. Returns `None` if there are none, or if the shard has
+    /// [`GATED_MAX`] uncommitted writes, so that a busy object still gets backpressure.
+    pub fn detach(&mut self) -> Option<OutputGate> {
         let uncommitted_count =
             self.waiting.back()?.position.0.saturating_sub(self.committed.as_ref()?.borrow().0);
         (uncommitted_count < GATED_MAX as u64).then(|| OutputGate {

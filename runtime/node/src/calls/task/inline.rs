@@ -27,7 +27,7 @@ impl ShardTask {
             tracker.spawn(run_on_call_threads(first_call.then(ShardTask::run)));
             return None;
         };
-        let gate = task.gate.hand_over().map(|gate| CallerGate { gate, tracker });
+        let gate = task.gate.detach().map(|gate| CallerGate { gate, tracker });
         (task.on_finished)(usize::from(gate.is_some()));
         if !(task.queue.is_finished() && task.gate.is_empty()) {
             task.spawn(tracker);
