@@ -212,6 +212,10 @@ export class Client {
   connect(workload: string, key: string, method?: string, options?: ConnectOptions): Socket;
   /** Opens a WebSocket to an HTTP component. `path` is the percent-encoded part of the URL after `/w/NAME`. */
   connectPath(workload: string, path?: string, options?: ConnectOptions): Socket;
+  /** Subscribes to a feed that a gateway forwards. The client's URL is the gateway's origin, and `path` is percent-encoded. */
+  followGateway<Data extends string | Uint8Array = string>(path: string, options?: FollowOptions): Feed<Data>;
+  /** Opens a WebSocket that a gateway forwards. The client's URL is the gateway's origin, and `path` is percent-encoded. */
+  connectGateway(path: string, options?: ConnectOptions): Socket;
 }
 
 /** Joins the parts of a handler's `TextStream`. A gap is filled when the stream repeats its text. */

@@ -18,7 +18,7 @@ import { sleep } from "./reconnect.js";
 import { FALLBACK_MS_MIN, Router } from "./routing.js";
 import { Socket } from "./socket.js";
 import { TokenSource, TokenTimeout, tokenFailure, withToken } from "./token.js";
-import { callTarget, componentTarget, nodeOrigin } from "./urls.js";
+import { callTarget, componentTarget, nodeOrigin, pathTarget } from "./urls.js";
 
 export {
   BadCall,
@@ -135,6 +135,14 @@ export class Client {
 
   connectPath(workload, path = "/", options = {}) {
     return new Socket(this.#endpoint(componentTarget(workload, path, options.params)), this.#WebSocket, options);
+  }
+
+  followGateway(path, options = {}) {
+    return new Feed(this.#endpoint(pathTarget("", path, options.params)), options);
+  }
+
+  connectGateway(path, options = {}) {
+    return new Socket(this.#endpoint(pathTarget("", path, options.params)), this.#WebSocket, options);
   }
 
   #endpoint(target) {

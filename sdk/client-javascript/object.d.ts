@@ -1,6 +1,6 @@
 // The types of `client.object`. They read a class's shape, so this package does not depend on `@shardloom/guest`.
 
-import type { ConnectOptions, FollowOptions, Socket } from "./client.js";
+import type { Client, ConnectOptions, FollowOptions, Reply, Socket } from "./client.js";
 
 export interface ObjectOptions {
   /** Milliseconds that a call may take, including retries. Default: the workload's timeout. */
@@ -100,5 +100,19 @@ export type RemoteObject<Class> = {
 
 /** The default class, which has every method. */
 export type UntypedClass = Record<string, (...args: unknown[]) => unknown>;
+
+type JsonReply = Pick<Reply, "body" | "json" | "tries">;
+
+/** One object, and the functions that reach it. This is internal to the package. */
+export interface Target {
+  client: Pick<Client, "connect" | "follow"> & { ask(...args: Parameters<Client["ask"]>): Promise<JsonReply> };
+  workload: string;
+  key: string;
+  call(method: string, body: string, options: MethodOptions): Promise<JsonReply>;
+  /** If true, calls need no generated idempotency key. */
+  isRetriedByNode?: boolean;
+}
+
+export function objectProxy(target: Target, options: ObjectOptions): object;
 
 export {};

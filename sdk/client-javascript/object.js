@@ -9,17 +9,8 @@ const IDEMPOTENCY_KEY_BYTES = 16;
 /** Properties that `await`, `JSON.stringify` and UI frameworks probe for. A method would make them send requests. */
 const NOT_A_METHOD = /^(then$|toJSON$|\$|__)/;
 
-/** @import { Client, ConnectOptions, Reply } from "./client.js" */
-/** @import { MethodOptions, ObjectOptions } from "./object.js" */
-
-/**
- * One object, and the client's functions that reach it.
- * @typedef {object} Target
- * @property {Client} client
- * @property {string} workload
- * @property {string} key
- * @property {(method: string, body: string, options: MethodOptions) => Promise<Reply>} call
- */
+/** @import { ConnectOptions } from "./client.js" */
+/** @import { MethodOptions, ObjectOptions, Target } from "./object.js" */
 
 /**
  * @param {Target} target
@@ -66,7 +57,7 @@ function remoteMethod(target, name, options) {
     if (name === "signal" && values.length === 2 && values[1] === undefined && (await mayBeWorkflow(target, options))) {
       throw new TypeError(`the value of the signal ${JSON.stringify(values[0])} is undefined: pass a value or null, or omit it to send true`);
     }
-    const idempotencyKey = options.idempotencyKey ?? randomKey();
+    const idempotencyKey = options.idempotencyKey ?? (target.isRetriedByNode ? undefined : randomKey());
     const reply = await target.call(name, encodeArguments(name, values), { ...options, idempotencyKey });
     try {
       return reply.body.length === 0 ? undefined : reply.json();

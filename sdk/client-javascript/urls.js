@@ -27,16 +27,37 @@ export function callTarget(workload, key, method, params) {
 }
 
 /**
+ * Like `callTarget`, but accepts the keys `.` and `..`, because a gateway's keys often come from its visitors.
+ * @param {string} workload
+ * @param {string} key
+ * @param {string} method
+ * @param {Params} [params]
+ */
+export function innerTarget(workload, key, method, params) {
+  if (key !== "." && key !== "..") return callTarget(workload, key, method, params);
+  return withQuery(callTarget(workload, "", method, params), [["key", key]]);
+}
+
+/**
  * Returns the target for a path of an HTTP component.
  * @param {string} workload
  * @param {string} path
  * @param {Params} [params]
  */
 export function componentTarget(workload, path, params) {
-  const root = `/w/${segment(workload)}`;
+  return pathTarget(`/w/${segment(workload)}`, path, params);
+}
+
+/**
+ * Returns the target for a path under `root`, which is empty for a gateway's own host.
+ * @param {string} root
+ * @param {string} path
+ * @param {Params} [params]
+ */
+export function pathTarget(root, path, params) {
   const url = new URL(root + path, "http://node");
   // The first test also catches `..`, which would send the token to another workload.
-  if (!url.pathname.startsWith(`${root}/`) || !path.startsWith("/") || path.includes("#")) {
+  if (!url.href.startsWith(`http://node${root}/`) || !path.startsWith("/") || path.includes("#")) {
     throw new TypeError(`${JSON.stringify(path)} is not a valid path: expected /PATH or /PATH?QUERY`);
   }
   return withQuery(url.pathname + url.search, pairsOf(params));
@@ -47,7 +68,8 @@ export function componentTarget(workload, path, params) {
  *
  * @param {Params} [params]
  */
-function pairsOf(params) {
+export function pairsOf(params) {
+  if (params === undefined) return [];
   if (typeof params !== "object" || params === null) return [...new URLSearchParams(params ?? "")];
   const pairs = Symbol.iterator in params ? [...params] : Object.entries(params);
   return [...new URLSearchParams(/** @type {string[][]} */ (pairs.filter(([, value]) => value !== undefined && value !== null)))];

@@ -57,6 +57,15 @@ const own = (source) => ({
   },
 });
 
+/** Makes the entry modules serve `export default { fetch }`. Other handlers do not pay for the HTTP modules. */
+const fetchEntry = {
+  name: "fetch-entry",
+  setup({ onResolve }) {
+    const path = join(SDK, "src/entry/fetch-exported.js");
+    onResolve({ filter: /^\.\/exported\.js$/ }, ({ importer }) => (importer !== path && dirname(importer) === dirname(path) ? { path } : undefined));
+  },
+};
+
 /** Has text stand for files of the SDK. */
 const standIns = (texts) => ({
   name: "stand-ins",
@@ -82,12 +91,16 @@ const withoutWasi3 = (name) => (name === "wasi:random/random@0.3.0" ? "wasi:rand
  * Looks at what a handler is made of. Gives `notes` for its author, and `bundle(entry)`, which bundles it behind a module of `src/entry`.
  * That gives the `script`, its `places`, the interface that is `exported`, whether it `isAsync`, and its `imports` of the host: those that
  * most hosts have, where they are enough.
+ *
+ * `isFetch` says whether the module exports `{ fetch }`. If it is undefined, it is inferred from the code.
  */
-export async function survey(handler, minify) {
+export async function survey(handler, minify, isFetch = undefined) {
   const [source, project] = await Promise.all([realpath(handler), realpath(process.env.SHARDLOOM_PROJECT || ".")]);
-  const { plain, globals, code } = await withGlobals(source, project);
+  const resolvers = isFetch ? [fetchEntry, own(source)] : [own(source)];
+  const { plain, globals, code } = await withGlobals(resolvers, project);
   if (process.env.SHARDLOOM_PROJECT) refuseStrangers(project, plain.inputs);
   const uses = (path) => plain.used.includes(join(SDK, path));
+  if (isFetch === undefined && seemsToExportFetch(plain.script, uses)) return survey(handler, minify, true);
   // `fetch` imports the types of wasi:http too. A handler that imports them itself is an HTTP component.
   const isHttp = uses("src/wasi-http.js") || (plain.imports.includes(HTTP) && !uses("src/wasi-message.js"));
   const isAsync = isHttp || plain.imports.includes(CLOCK) || ASYNCHRONOUS.test(code) || BACKGROUND.test(code);
@@ -105,7 +118,7 @@ export async function survey(handler, minify) {
   const hasClass = uses("src/class/durable.js");
   const ranges = needsRanges(code, { hasBucket: uses("src/bucket.js"), hasClass }) ? {} : WITHOUT_RANGES;
   async function bundle(entry) {
-    const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), own(source)];
+    const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), ...resolvers];
     const isDescription = entry === "described";
     const common = isHttp && (await bundleWith({ project, minify, plugins: [...WITHIN_COMMON, ...shared] }));
     const isCommon = common && common.imports.every((one) => COMMON.includes(one));
@@ -113,13 +126,26 @@ export async function survey(handler, minify) {
     const { script, columnOf } = isAsync ? instrument(built.script) : built;
     return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(built.map), project, SDK, columnOf), imports: built.imports, exported, isAsync };
   }
-  return { notes: [...notes], bundle, code, hasClass, migrations };
+  return { notes: [...notes], bundle, code, hasClass, migrations, isFetch: Boolean(isFetch), sources: sourceFiles(plain.inputs) };
+}
+
+/** Whether a bundle has a default export, but none of the SDK's other ways to create a handler. */
+function seemsToExportFetch(script, uses) {
+  if (uses("src/wasi-http.js") || uses("src/class/durable.js")) return false;
+  if (uses("src/index.js") && /^function serve\d*\(answer\d*\)/m.test(script)) return false;
+  return /^ {2}default: \(\) =>/m.test(script);
+}
+
+/** Returns the absolute paths of the inputs outside `node_modules`. esbuild appends import attributes to some names. */
+function sourceFiles(inputs) {
+  const paths = new Set(inputs.map((input) => resolve(input.replace(/ with \{.*\}$/, ""))));
+  return [...paths].filter((path) => !path.includes(`${sep}node_modules${sep}`) && existsSync(path)).sort();
 }
 
 /** Bundles a handler with the globals that it uses, and with those that their modules use in turn. */
-async function withGlobals(source, project) {
+async function withGlobals(resolvers, project) {
   for (let globals = [], names = new Set(); ; ) {
-    const plain = await bundleWith({ project, define: MARKS, plugins: [generated({ entry: "built", globals }), withoutFeatures, interfaces(), own(source)] });
+    const plain = await bundleWith({ project, define: MARKS, plugins: [generated({ entry: "built", globals }), withoutFeatures, interfaces(), ...resolvers] });
     const code = codeToScan(plain);
     for (const name of globalsUsedBy(code)) names.add(name);
     if (plain.used.some((path) => path.includes(`${sep}web-streams-polyfill${sep}`))) names.add("ReadableStream");

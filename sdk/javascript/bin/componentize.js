@@ -5,6 +5,7 @@
 //     shardloom-componentize handler.ts --out handler.wasm [--wit DIR] [--minify]
 //
 // SHARDLOOM_PROJECT names the directory of a project, which `shardloom build` does: packages from outside of it are refused then.
+// SHARDLOOM_INPUTS_FILE names a file that receives the paths of the bundled sources outside node_modules, as a JSON array.
 
 import { readFileSync } from "node:fs";
 import { cp, mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
@@ -15,6 +16,7 @@ import { parseArgs } from "node:util";
 
 import { componentize } from "componentize-qjs";
 
+import { WRONG_ENTRY } from "../src/entry/exported.js";
 import { WIDTH } from "../src/stack.js";
 import { FOUND } from "../src/starting.js";
 import { SDK, survey } from "./bundle.js";
@@ -67,10 +69,21 @@ async function componentOf(bundled, wit) {
 
 const note = (words) => console.error(`note: ${words}`);
 
-/** Builds a handler, and adds its SQL migrations. If it is a class, also adds the settings that it declares. */
+/** Builds a handler. Only its evaluation proves whether it exports `{ fetch }`, so a wrong inference takes a second build. */
 async function built(source, { wit, minify }) {
-  const { notes, bundle, code, hasClass, migrations } = await survey(source, minify);
-  notes.forEach(note);
+  const surveyed = await survey(source, minify);
+  surveyed.notes.forEach(note);
+  if (process.env.SHARDLOOM_INPUTS_FILE) await writeFile(process.env.SHARDLOOM_INPUTS_FILE, JSON.stringify(surveyed.sources));
+  try {
+    return await assembled(surveyed, wit);
+  } catch (error) {
+    if (!error.message.includes(WRONG_ENTRY)) throw error;
+    return assembled(await survey(source, minify, !surveyed.isFetch), wit);
+  }
+}
+
+/** Builds a surveyed handler, and adds its SQL migrations. If it is a class, also adds the settings that it declares. */
+async function assembled({ bundle, code, hasClass, migrations }, wit) {
   const { component: snapshot, isDeferred } = await evaluated(bundle, wit);
   const component = migrations === undefined ? snapshot : Buffer.concat([snapshot, customSection("shardloom-migrations", migrations)]);
   if (!hasClass) return component;

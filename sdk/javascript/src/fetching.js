@@ -70,6 +70,8 @@ async function fetched(call, input, init, stack) {
     if (!(content instanceof Uint8Array)) throw errorOf("HTTP-protocol-error", "received a redirect, but a streamed body cannot be sent again");
     const next = addressOf(location, url.href);
     if (next.origin !== url.origin) for (const name of PRIVATE) headers.delete(name);
+    // A redirect must not reach an object, even if it comes from a component that the gateway has called.
+    headers.delete("shardloom-subject");
     url = next;
   }
 }

@@ -122,7 +122,6 @@ test("what would be wrong on a cluster is said by the build, with its line", { s
   const project = await mkdtemp(join(tmpdir(), "shardloom-"));
   try {
     const cases = [
-      ['export default { fetch() {} };', /^failed: .*the default export has a `fetch`.*serveFetch/],
       ['export default () => "";', /^failed: .*the default export is not a handler/],
       ['export const answer = serve(() => "");', /^failed: .*exports no handler/],
       ['const first = state.get("a"); export default serve(() => first);', /^failed: .*state can be read only during a call[^]*handler\.js:2/],

@@ -8,6 +8,7 @@ import { readTextFile } from "../bin/text-files.js";
 import { bytesOf } from "../src/bytes.js";
 import { decode } from "../src/utf8.js";
 import { Response, failing, outgoing } from "./http.js";
+import { INNER_HOST, innerResponse } from "./inner-calls.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
 
@@ -15,16 +16,18 @@ export class Hosts {
   fetched = [];
   #answers = new Map();
   #unanswered;
+  #workloads;
 
-  answers(url, { status = 200, headers = {}, json, body = JSON.stringify(json) ?? "", error, delay = 0 }) {
-    const pairs = Array.isArray(headers) ? headers : Object.entries(headers);
-    const type = json === undefined || pairs.some(([name]) => name.toLowerCase() === "content-type") ? [] : [["content-type", "application/json"]];
-    const chunks = (Array.isArray(body) ? body : [body]).map(bytesOf).filter((chunk) => chunk.length > 0);
-    this.#answers.set(new URL(url).href, { status, headers: [...pairs, ...type], chunks, error, delay });
+  constructor(workloads) {
+    this.#workloads = workloads;
+  }
+
+  answers(url, answer) {
+    this.#answers.set(new URL(url).href, mockResponse(answer));
   }
 
   /** As the interface has it. Without `grants` those of the project count, and outside of a project all is granted. */
-  send(request, clock, grants = projectGrants()) {
+  send(request, clock, grants) {
     let cancel;
     const promise = new Promise((resolve, reject) => {
       cancel = () => reject(new Error("async import cancelled"));
@@ -36,8 +39,12 @@ export class Hosts {
   async #respond(request, clock, grants) {
     const { method, scheme, authority, target } = request.asked;
     const url = new URL(`${scheme}://${authority}${target}`);
-    if (grants !== undefined && !grants.some((grant) => allows(grant, url))) throw failing("HTTP-request-denied");
+    const isInner = url.host === INNER_HOST;
+    if (!isInner && (grants ?? projectGrants())?.some((grant) => allows(grant, url)) === false) throw failing("HTTP-request-denied");
     const { headers, body } = await outgoing(request);
+    // A deploy derives the `invoke:` grants, so the project's list does not have them.
+    const inner = isInner && innerResponse({ url, headers, body }, this.#workloads, grants);
+    if (inner) return Response.answered(mockResponse(inner));
     this.fetched.push({ method, url: url.href, headers, body, text: decode(body) });
     const answer = this.#answers.get(url.href);
     if (answer === undefined) {
@@ -61,6 +68,13 @@ export class Hosts {
     this.#unanswered = undefined;
     if (error !== undefined) throw error;
   }
+}
+
+function mockResponse({ status = 200, headers = {}, json, body = JSON.stringify(json) ?? "", error, delay = 0 }) {
+  const pairs = Array.isArray(headers) ? headers : Object.entries(headers);
+  const type = json === undefined || pairs.some(([name]) => name.toLowerCase() === "content-type") ? [] : [["content-type", "application/json"]];
+  const chunks = (Array.isArray(body) ? body : [body]).map(bytesOf).filter((chunk) => chunk.length > 0);
+  return { status, headers: [...pairs, ...type], chunks, error, delay };
 }
 
 function allows(grant, { hostname, port, protocol }) {

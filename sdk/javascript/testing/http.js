@@ -71,7 +71,11 @@ export class Request {
 
   getHeaders() {
     const fields = new Fields();
-    for (const [name, value] of this.asked.headers) fields.append(name, encode(value));
+    for (const [name, value] of this.asked.headers) {
+      // A gateway receives this header, although no component can send it.
+      if (name.toLowerCase() === "upgrade") fields.entries.push(["upgrade", encode(value)]);
+      else fields.append(name, encode(value));
+    }
     return fields;
   }
 

@@ -21,12 +21,13 @@ export class Workloads {
     this.#answers.set(JSON.stringify([workload, key, method]), isError ? { words: "", ...answer } : bounded(bytesOf(answer)));
   }
 
-  answerTo({ workload, key, method, body }) {
-    this.asked.push({ workload, key, method, body, text: decode(body) });
+  answerTo(request) {
+    const { workload, key, method, body } = request;
+    this.asked.push({ ...request, text: decode(body) });
     const answer = this.#answers.get(JSON.stringify([workload, key, method]));
     if (answer !== undefined) return answer;
     const words = [workload, key, method].map((word) => JSON.stringify(word)).join(", ");
-    throw (this.#unanswered = new Error(`no mock reply for the query to ${workload}: add world.answersOf(${words}, "...")`));
+    throw (this.#unanswered = new Error(`no mock reply for the ${"subject" in request ? "call" : "query"} to ${workload}: add world.answersOf(${words}, "...")`));
   }
 
   /** Gives the error of a question that had no answer, once: the handler may have caught it. */

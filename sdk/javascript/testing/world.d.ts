@@ -61,6 +61,8 @@ export interface Fetched extends Reply {
 
 /** A question that another workload has got. */
 export interface Asked {
+  /** The subject of a gateway's call. It is empty for an anonymous visitor. */
+  subject?: string;
   workload: string;
   key: string;
   method: string;
@@ -123,7 +125,7 @@ export const world: {
    * variables outside of the handler's functions keep something of an earlier attempt.
    */
   request(
-    handler: HttpHandler,
+    handler: HttpHandler | { fetch(...args: never): unknown },
     method: string,
     target: string,
     rest?: {
@@ -161,9 +163,9 @@ export const world: {
   fetched(): Fetched[];
   /**
    * Says what an object of another workload answers to a method, until it is said again. Any other question to another workload fails the test.
-   * The handler itself answers those to its own.
+   * The handler itself answers those to its own. This also supplies the replies to a gateway's calls, where `code` selects the error of a class that has declined.
    */
-  answersOf(workload: string, key: string, method: string, answer: Bytes | { error: AskError["code"]; words?: string }): void;
+  answersOf(workload: string, key: string, method: string, answer: Bytes | { error: AskError["code"]; words?: string; code?: "invalid" | "not-found" | "conflict" | "failed" }): void;
   /** The questions that other workloads have got, in order. */
   asked(): Asked[];
   /** What calls have published, hinted and rechecked since the last `told`, in order. */

@@ -9,6 +9,8 @@ import { beginCall } from "../src/call.js";
 import { millisecondsOf } from "../src/class/duration.js";
 import { LOST_FIELD } from "../src/class/lost-fields.js";
 import { context } from "../src/context.js";
+import { isFetchExport } from "../src/entry/exported.js";
+import { handlerOf as fetchHandlerOf } from "../src/entry/fetch-exported.js";
 import { headerPairs } from "../src/header-pairs.js";
 import { decode, encode } from "../src/utf8.js";
 import { wellFormed, wrapHandler, wrapResource } from "../src/well-formed.js";
@@ -136,9 +138,9 @@ class World {
     this.grants = undefined;
     this.unreadable = undefined;
     this.logged = [];
-    this.hosts = new Hosts();
     this.classes = new ClassHost(this);
     this.workloads = new Workloads();
+    this.hosts = new Hosts(this.workloads);
     /** What followers were told, and the test has not read. */
     this.heard = [];
     this.place = { shard: 7, shardCount: 1024, epoch: 3, node: "00000000000000aa", workload, version: 1 };
@@ -199,7 +201,8 @@ class World {
   }
 
   /** Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. */
-  request(handler, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false, stream = projectStreams(".") } = {}) {
+  request(exported, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false, stream = projectStreams(".") } = {}) {
+    const handler = isFetchExport(exported) ? fetchHandlerOf({ default: exported }) : exported;
     const pairs = headerPairs(headers);
     return this.inTurn(() => {
       const begin = () => this.begin(question ? "question" : "begin", key, method);

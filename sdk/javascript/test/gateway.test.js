@@ -1,0 +1,83 @@
+// Gateways under the test kit, and their build.
+
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { mkdtempSync, readFileSync, realpathSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { beforeEach, test } from "node:test";
+
+import { Conflict, forward, object } from "../../client-javascript/gateway.js";
+import { SDK, survey } from "../bin/bundle.js";
+import { world } from "../testing/world.js";
+
+beforeEach(() => world.reset());
+
+const respond = (fetch, headers = {}) => world.request({ fetch }, "GET", "/?user=eve", { headers });
+
+test("a key stays a key, and the subject is recorded", async () => {
+  for (const key of ["..", ".", "../x", "a?b", "a/b#c", "%2e%2e", "é +"]) {
+    world.answersOf("rooms", key, "say", "7");
+    const { text } = await respond(async () => Response.json(await object("rooms", key, { subject: "Zoë/%" }).say("hi")));
+    assert.equal(text, "7");
+    const call = world.asked().at(-1);
+    assert.deepEqual([call.key, call.subject, call.text], [key, "Zoë/%", '["hi"]']);
+  }
+  assert.deepEqual(world.fetched(), []);
+});
+
+test("only the option sets the subject", async () => {
+  world.answersOf("rooms", "a", "say", "");
+  await respond(async () => {
+    await object("rooms", "a", { headers: { "Shardloom-Subject": "eve" } }).say();
+    await object("rooms", "a", { subject: "ada" }).say.with({ timeout: 100 })();
+    await assert.rejects(object("rooms", "a", { subject: null }).say(), /must be a string/);
+    assert.equal((await fetch("http://shardloom.internal/v1/call/rooms/a?method=say")).status, 403);
+  });
+  assert.deepEqual(world.asked().map(({ subject }) => subject), ["", "ada"]);
+});
+
+test("a redirect drops the subject", async () => {
+  world.answers("https://example.test/", { status: 307, headers: { location: "http://shardloom.internal/v1/call/rooms/a" } });
+  const { status } = await respond(() => fetch("https://example.test/", { headers: { "shardloom-subject": "ada" } }));
+  assert.equal(status, 403);
+});
+
+test("calls reject with the client's errors", async () => {
+  world.grants = ["invoke:rooms"];
+  world.answersOf("rooms", "a", "say", { error: "declined", code: "conflict", words: "taken" });
+  await respond(async () => {
+    await assert.rejects(object("rooms", "a").say(), (error) => error instanceof Conflict && error.detail === "taken");
+    await assert.rejects(object("other", "a").say(), { code: "forbidden", executed: "no" });
+  });
+  await assert.rejects(respond(() => object("rooms", "b").say().catch(() => {})), /add world\.answersOf\("rooms", "b", "say"/);
+});
+
+test("forward sends only the gateway's parameters", async () => {
+  const socket = (request) => forward(request, "rooms", "..", { subject: "Zoë", params: { a: "b&c" } });
+  assert.deepEqual((await respond(socket, { upgrade: "websocket" })).headers, [
+    ["shardloom-forward", "/v1/call/rooms/?a=b%26c&key=.."],
+    ["shardloom-subject", "Zo%C3%AB"],
+  ]);
+  const feed = (request) => forward(request, "rooms", "a?b", { method: "since", args: [1] });
+  assert.deepEqual((await respond(feed, { accept: "text/event-stream" })).headers, [
+    ["shardloom-forward", "/v1/call/rooms/a%3Fb?method=since&args=%5B1%5D"],
+    ["shardloom-subject", ""],
+  ]);
+  assert.equal((await respond(socket)).status, 400);
+});
+
+test("a default export with fetch builds an HTTP component, and its sources are listed", async (t) => {
+  const project = realpathSync(mkdtempSync(join(tmpdir(), "shardloom-")));
+  t.after(() => rmSync(project, { recursive: true }));
+  const [handler, room, inputs, out] = ["handler.js", "room.js", "inputs.json", "out.wasm"].map((name) => join(project, name));
+  writeFileSync(handler, 'import { config } from "@shardloom/guest"; export default { fetch: () => new Response(config("a")) };');
+  assert.equal((await survey(handler, false)).isFetch, true);
+
+  // With a class in the bundle, only evaluating the module shows what it exports.
+  writeFileSync(room, 'import { Durable } from "@shardloom/guest"; export class Room extends Durable {}');
+  writeFileSync(handler, 'import { Room } from "./room.js"; export default { fetch: () => new Response(Room.name) };');
+  execFileSync(process.execPath, [join(SDK, "bin/componentize.js"), handler, "--out", out], { env: { ...process.env, SHARDLOOM_INPUTS_FILE: inputs } });
+  assert.ok(readFileSync(out).includes("wasi:http/handler@0.3.0"));
+  assert.deepEqual(JSON.parse(readFileSync(inputs, "utf8")).filter((path) => !path.startsWith(SDK)), [handler, room]);
+});
