@@ -139,6 +139,13 @@ pub enum ClusterError {
 }
 
 impl ClusterError {
+    /// Describes why Raft is no longer running.
+    pub(crate) fn raft_stopped(raft: &crate::raft::Raft) -> ClusterError {
+        let fatal = raft.metrics().borrow().running_state.clone().err();
+        let reason = fatal.map_or_else(|| "the Raft task has stopped".to_owned(), |fatal| fatal.to_string());
+        ClusterError::Raft { reason }
+    }
+
     /// Returns the process exit code for this error.
     pub fn exit_code(&self) -> u8 {
         match self {

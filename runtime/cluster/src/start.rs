@@ -350,7 +350,7 @@ async fn assemble(
             incoming,
         },
     )?;
-    net.threads().spawn_shared(&mut tasks, shell.run());
+    net.threads().spawn_shared(&mut tasks, async move { match shell.run().await? {} });
     tasks.spawn(async move { Ok(flusher.run().await?) });
     tasks.spawn(async move { Ok(maintenance.run().await?) });
     tasks.spawn(async move {

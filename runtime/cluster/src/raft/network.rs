@@ -209,9 +209,10 @@ impl RaftClient {
             self.peers.request_control(self.target, body, deadline).await
         };
         let reply = reply.map_err(|error| unreachable(&error))?;
+        // openraft backs off only from an unreachable member. It retries any other error in a busy loop.
         let response: RaftResponse<T> = envelope::decode(MessageKind::RaftReply, &reply)
-            .map_err(|error| RPCError::Network(NetworkError::new(&error)))?;
-        response.map_err(|text| RPCError::Network(NetworkError::new(&std::io::Error::other(text))))
+            .map_err(|error| RPCError::Unreachable(Unreachable::new(&error)))?;
+        response.map_err(|text| RPCError::Unreachable(Unreachable::new(&std::io::Error::other(text))))
     }
 
     /// Sends an append, and records what its response proves.

@@ -17,6 +17,7 @@ mod states;
 mod status_updates;
 
 use std::collections::{BTreeSet, VecDeque};
+use std::convert::Infallible;
 use std::sync::Arc;
 
 use shardloom_protocol::peer::HealingReport;
@@ -151,7 +152,7 @@ impl Shell {
     /// # Cancel safety
     ///
     /// Cancellation is equivalent to a crash.
-    pub async fn run(mut self) -> Result<(), ClusterError> {
+    pub async fn run(mut self) -> Result<Infallible, ClusterError> {
         let mut tick: Interval = tokio::time::interval(self.parts.timing.tick);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut progress: WalProgress = self.parts.wal.progress();
@@ -169,7 +170,7 @@ impl Shell {
                 _ = tick.tick() => self.on_tick().await?,
                 event = self.parts.events.recv() => match event {
                     Some(event) => self.on_applied(event).await?,
-                    None => return Ok(()),
+                    None => return Err(ClusterError::raft_stopped(&self.parts.raft)),
                 },
                 durable = progress.changed() => {
                     let upto = durable?;
@@ -177,7 +178,7 @@ impl Shell {
                 }
                 changed = metrics.changed() => {
                     if changed.is_err() {
-                        return Err(ClusterError::Raft { reason: "the Raft task has stopped".into() });
+                        return Err(ClusterError::raft_stopped(&self.parts.raft));
                     }
                     metrics.borrow_and_update();
                     self.on_raft().await?;

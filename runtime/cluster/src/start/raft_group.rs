@@ -186,7 +186,10 @@ pub(super) async fn wait_for_state(
             newer = group.outdated.wait() => return Err(newer.into()),
         };
         if logged.is_none() {
-            return Err(group.outdated.wait().await.into());
+            return Err(group
+                .outdated
+                .get()
+                .map_or_else(|| ClusterError::raft_stopped(&group.raft), ClusterError::Newer));
         }
     }
 }

@@ -51,6 +51,11 @@ fn new_cluster_survives_blackouts() {
 }
 
 #[test]
+fn node_exits_after_a_failed_sync() {
+    assert_passes("--seeds=4 --seconds=8 --scenario=calls --fault=failed-sync,terminate");
+}
+
+#[test]
 fn edit_keeps_its_restore_point_despite_a_lost_reply() {
     assert_passes("--seeds=6 --scenario=sql --fault=one-way-cut");
 }
