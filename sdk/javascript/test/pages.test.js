@@ -20,7 +20,7 @@ for (const [name, page] of [["sdk", "README.md"], ["classes", "../../docs/guides
 after(() => rmSync(project, { recursive: true, force: true }));
 
 test("the types of all samples and of new projects check", () => {
-  for (const name of ["typescript", "typescript-chat", "typescript-http"]) cpSync(join(SDK, "../templates", name), join(project, name), { recursive: true });
+  for (const name of ["typescript", "typescript-http"]) cpSync(join(SDK, "../templates", name), join(project, name), { recursive: true });
   cpSync(join(SDK, "../templates/typescript/tsconfig.json"), join(project, "tsconfig.json"));
   mkdirSync(join(project, "node_modules/@shardloom"), { recursive: true });
   symlinkSync(SDK, join(project, "node_modules/@shardloom/guest"));
@@ -32,7 +32,7 @@ test("the types of all samples and of new projects check", () => {
 });
 
 test("the tests of new projects pass", () => {
-  for (const name of ["javascript", "javascript-chat", "javascript-sql", "typescript", "typescript-chat", "typescript-http"]) {
+  for (const name of ["javascript", "javascript-sql", "typescript", "typescript-http"]) {
     const words = ["--import", join(SDK, "testing/register.js"), `handler.test.${name.startsWith("java") ? "js" : "ts"}`];
     const { status, stdout, stderr } = spawnSync(process.execPath, words, { cwd: join(SDK, "../templates", name), encoding: "utf8" });
     assert.equal(status, 0, stdout + stderr);

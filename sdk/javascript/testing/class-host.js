@@ -8,7 +8,7 @@ import { Durable } from "../src/class/durable.js";
 import { millisecondsOf } from "../src/class/duration.js";
 import { Conflict, Failed, Invalid, NotFound } from "../src/failure.js";
 import { ask } from "./pipe.js";
-import { projectTimeout } from "./project.js";
+import { projectTimeout, testDirectory } from "./project.js";
 import { drive } from "./steps.js";
 
 /** A node drops a resident instance that has been idle for this many milliseconds. */
@@ -68,7 +68,7 @@ export class ClassHost {
     if (this.#version?.definition.Class === Class) return this.#version.definition;
     const definition = definitionOf(Class);
     ask("declare", JSON.stringify(definition.settings));
-    const timeout = millisecondsOf(projectTimeout(".") ?? definition.settings.timeout_ms ?? 0, "timeout in shardloom.toml");
+    const timeout = millisecondsOf(projectTimeout(testDirectory()) ?? definition.settings.timeout_ms ?? 0, "timeout in shardloom.toml");
     this.#version = { definition, pooled: handlerFor(definition), waitMs: Math.max(timeout, WAIT_MS_MIN) };
     this.#residents.clear();
     return definition;

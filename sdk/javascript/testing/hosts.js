@@ -9,6 +9,7 @@ import { bytesOf } from "../src/bytes.js";
 import { decode } from "../src/utf8.js";
 import { Response, failing, outgoing } from "./http.js";
 import { INNER_HOST, innerResponse } from "./inner-calls.js";
+import { testDirectory } from "./project.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
 
@@ -84,7 +85,7 @@ function allows(grant, { hostname, port, protocol }) {
 
 /** The grants of the shardloom.toml that `shardloom world` goes by, which has checked the file. */
 function projectGrants() {
-  const text = [process.cwd(), SDK].map(projectAbove).find((found) => found !== undefined);
+  const text = [testDirectory(), SDK].map(projectAbove).find((found) => found !== undefined);
   if (text === undefined) return undefined;
   const plain = text.replace(/("(?:[^"\\\n]|\\.)*"|'[^'\n]*')|#.*/g, "$1");
   const [, list = ""] = /\bgrants["']?\s*=\s*\[((?:"[^"]*"|'[^']*'|[\s,])*)\]/.exec(plain) ?? [];

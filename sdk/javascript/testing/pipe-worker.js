@@ -1,11 +1,12 @@
 // The thread of `pipe.js` that has the process: it passes a line on, and wakes the test when the answer is there.
 
 import { spawn } from "node:child_process";
+import { resolve, sep } from "node:path";
 import { createInterface } from "node:readline";
 import { workerData } from "node:worker_threads";
 
-const { program, near, port, answered } = workerData;
-const host = spawn(program, ["world", near], { stdio: ["pipe", "pipe", "inherit"] });
+const { program, near, cwd, port, answered } = workerData;
+const host = spawn(program.includes(sep) ? resolve(program) : program, ["world", near], { cwd, stdio: ["pipe", "pipe", "inherit"] });
 let isAwaited = false;
 let trouble;
 

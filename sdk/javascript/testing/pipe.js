@@ -5,6 +5,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_threads";
 
+import { testDirectory } from "./project.js";
+
 const SDK = fileURLToPath(new URL("..", import.meta.url));
 /** Milliseconds that an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this. */
 const ANSWER_WAIT_MAX = 60_000;
@@ -31,7 +33,7 @@ function program() {
 const { port1: port, port2 } = new MessageChannel();
 /** Counts the answers. */
 const answered = new Int32Array(new SharedArrayBuffer(4));
-const workerData = { program: program(), near: SDK, port: port2, answered };
+const workerData = { program: program(), near: SDK, cwd: testDirectory(), port: port2, answered };
 new Worker(new URL("./pipe-worker.js", import.meta.url), { workerData, transferList: [port2], execArgv: [] }).unref();
 
 const hex = (value) => (value == null ? "-" : Buffer.from(value instanceof Uint8Array ? value : String(value)).toString("hex"));

@@ -3,9 +3,18 @@
 /// <reference types="node" />
 
 import { existsSync } from "node:fs";
-import { dirname, join, resolve } from "node:path";
+import { dirname, join, resolve, sep } from "node:path";
 
 import { readTextFile } from "../bin/text-files.js";
+
+/** Returns the directory whose settings apply: the working directory, or a project inside it that contains the test file. */
+export function testDirectory() {
+  const root = process.cwd();
+  for (let directory = dirname(resolve(process.argv[1] ?? ".")); directory.startsWith(root + sep); directory = dirname(directory)) {
+    if (existsSync(join(directory, "shardloom.toml"))) return directory;
+  }
+  return root;
+}
 
 /**
  * Returns the text of the nearest `shardloom.toml` at or above a directory, or an empty string.

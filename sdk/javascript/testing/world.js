@@ -23,7 +23,7 @@ import { Hosts } from "./hosts.js";
 import { Fields, Request, incoming, outgoing } from "./http.js";
 import { testObject } from "./object.js";
 import { Declined, ask, rows, text } from "./pipe.js";
-import { projectStreams } from "./project.js";
+import { projectStreams, testDirectory } from "./project.js";
 import { Attempts, Workloads, answerOf, failureOf } from "./questions.js";
 import { forgetHostMigrations, runForTest } from "./sql.js";
 import { drive } from "./steps.js";
@@ -201,7 +201,7 @@ class World {
   }
 
   /** Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. */
-  request(exported, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false, stream = projectStreams(".") } = {}) {
+  request(exported, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false, stream = projectStreams(testDirectory()) } = {}) {
     const handler = isFetchExport(exported) ? fetchHandlerOf({ default: exported }) : exported;
     const pairs = headerPairs(headers);
     return this.inTurn(() => {

@@ -1,41 +1,16 @@
-// A chat room. Each key is a room, which clients join with a WebSocket.
+// The gateway, which connects the page's WebSocket to a room. `env` holds the configuration from shardloom.toml.
 
-import { Durable, Invalid, query } from "@shardloom/guest";
+import { forward } from "@shardloom/client/gateway";
 
-/** @typedef {import("@shardloom/guest").Socket<string>} Socket */
-
-export default class Room extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
+export default {
   /**
-   * Returns the socket's first message.
-   *
-   * @param {Socket} socket
+   * @param {Request} request
+   * @param {{ ROOMS: string }} env
    */
-  onConnect(socket) {
-    socket.data = socket.params.name || "guest";
-    this.sockets.broadcast({ online: this.sockets.list().length });
-    return { lines: this.history() };
-  }
-
-  /**
-   * @param {Socket} socket
-   * @param {string | Uint8Array} text
-   */
-  onMessage(socket, text) {
-    if (typeof text !== "string" || text.length > 1000) throw new Invalid("a message must be text of at most 1,000 characters");
-    const line = { name: socket.data, text };
-    this.state.set("lines", [...this.history(), line].slice(-50));
-    this.sockets.broadcast({ lines: [line] });
-  }
-
-  onClose() {
-    this.sockets.broadcast({ online: this.sockets.list().length });
-  }
-
-  /** @returns {{ name: string, text: string }[]} */
-  @query history() {
-    return this.state.get("lines") ?? [];
-  }
-}
+  fetch(request, env) {
+    const { pathname, searchParams } = new URL(request.url);
+    if (pathname !== "/socket") return new Response("Not found", { status: 404 });
+    const room = searchParams.get("room") || "lobby";
+    return forward(request, env.ROOMS, room, { params: { name: searchParams.get("name") } });
+  },
+};

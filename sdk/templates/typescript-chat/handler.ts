@@ -1,35 +1,12 @@
-// A chat room. Each key is a room, which clients join with a WebSocket.
+// The gateway, which connects the page's WebSocket to a room. `env` holds the configuration from shardloom.toml.
 
-import { Durable, Invalid, query, type Socket } from "@shardloom/guest";
+import { forward } from "@shardloom/client/gateway";
 
-interface Line {
-  name: string;
-  text: string;
-}
-
-export default class Room extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
-  // The result is the socket's first message.
-  onConnect(socket: Socket<string>) {
-    socket.data = socket.params.name || "guest";
-    this.sockets.broadcast({ online: this.sockets.list().length });
-    return { lines: this.history() };
-  }
-
-  onMessage(socket: Socket<string>, text: string | Uint8Array) {
-    if (typeof text !== "string" || text.length > 1000) throw new Invalid("a message must be text of at most 1,000 characters");
-    const line = { name: socket.data, text };
-    this.state.set("lines", [...this.history(), line].slice(-50));
-    this.sockets.broadcast({ lines: [line] });
-  }
-
-  onClose() {
-    this.sockets.broadcast({ online: this.sockets.list().length });
-  }
-
-  @query history() {
-    return this.state.get<Line[]>("lines") ?? [];
-  }
-}
+export default {
+  fetch(request: Request, env: { ROOMS: string }): Response {
+    const { pathname, searchParams } = new URL(request.url);
+    if (pathname !== "/socket") return new Response("Not found", { status: 404 });
+    const room = searchParams.get("room") || "lobby";
+    return forward(request, env.ROOMS, room, { params: { name: searchParams.get("name") } });
+  },
+};

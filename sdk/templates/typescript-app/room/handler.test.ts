@@ -1,0 +1,40 @@
+import assert from "node:assert/strict";
+import { beforeEach, test } from "node:test";
+
+import { call } from "@shardloom/guest";
+import { world } from "@shardloom/guest/testing";
+
+import Room from "./handler.ts";
+
+/** Lets the tests reach the internal method, as an account's message does. */
+class TestRoom extends Room {
+  @call logOut(session: string): void {
+    this.closeSession(session);
+  }
+}
+
+const room = world.object(TestRoom, "lobby");
+const join = (user: string, session: string) => room.$connect({ caller: `gateway:site/${user}`, params: { session } });
+
+beforeEach(() => world.reset());
+
+test("a newcomer gets the history, and then every new line", async () => {
+  const ada = await join("ada", "phone");
+  await ada.send("Hello");
+  const bob = await join("bob", "laptop");
+  await bob.send("Hi");
+  assert.deepEqual(bob.receivedJson(), [[{ user: "ada", text: "Hello" }], [{ user: "bob", text: "Hi" }]]);
+});
+
+test("an anonymous socket is rejected", async () => {
+  await assert.rejects(room.$connect({ params: { session: "phone" } }), /Log in/);
+});
+
+test("a logout closes the session's sockets, and rejects late ones", async () => {
+  const phone = await join("ada", "phone");
+  const laptop = await join("ada", "laptop");
+  await room.logOut("phone");
+  assert.equal(phone.closed?.code, 1008);
+  assert.equal(laptop.closed, undefined);
+  await assert.rejects(join("ada", "phone"), /Log in/);
+});

@@ -1,0 +1,55 @@
+// A chat room. Each key is a room, to which the gateway forwards the WebSockets of logged-in users.
+
+import { Durable, Failed, internal, Invalid, query, type Socket } from "@shardloom/guest";
+
+/** The number of lines that a newcomer gets. Older lines stay in the state. */
+const HISTORY_LINES = 100;
+/** The close code after which the client does not reconnect. */
+const POLICY_VIOLATION = 1008;
+
+export interface Line {
+  user: string;
+  text: string;
+}
+
+interface Member {
+  user: string;
+  session: string;
+}
+
+export default class Room extends Durable {
+  // Reject values that JSON would change.
+  static strict = true;
+
+  // The result is the socket's first message.
+  onConnect(socket: Socket<Member>): Line[] {
+    const user = this.caller?.match(/^gateway:[^/]+\/(.+)$/)?.[1];
+    const { session } = socket.params;
+    if (!user || !session || this.state.has(`ended/${session}`)) throw new Failed("Log in first.");
+    socket.data = { user, session };
+    return this.history();
+  }
+
+  onMessage(socket: Socket<Member>, text: string | Uint8Array): void {
+    if (typeof text !== "string" || text.length > 1000) throw new Invalid("A message must be text of at most 1,000 characters.");
+    const line: Line = { user: socket.data.user, text };
+    const count = (this.state.get<number>("count") ?? 0) + 1;
+    this.state.set("count", count);
+    this.state.set(`line/${String(count).padStart(12, "0")}`, line);
+    this.sockets.broadcast([line]);
+  }
+
+  @query history(): Line[] {
+    const newest = this.state.list<Line>({ prefix: "line/", reverse: true, limit: HISTORY_LINES });
+    return newest.map(([, line]) => line).reverse();
+  }
+
+  /** The gateway checks a socket only when it opens, so the account sends this message when a session ends. */
+  @internal closeSession(session: string): void {
+    // Rejects a socket that has passed the gateway, but has not connected yet.
+    this.state.set(`ended/${session}`, true, { ttl: "1h" });
+    for (const socket of this.sockets.list<Member>()) {
+      if (socket.data.session === session) socket.close(POLICY_VIOLATION, "You are logged out.");
+    }
+  }
+}
