@@ -12,7 +12,7 @@ use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
 /// The Rust guests, which are the members of the `guests/` workspace.
-const RUST_GUESTS: [&str; 30] = [
+const RUST_GUESTS: [&str; 31] = [
     "bank",
     "by-busy-time",
     "by-range",
@@ -25,6 +25,7 @@ const RUST_GUESTS: [&str; 30] = [
     "faulty-shard-function",
     "faulty-weigher",
     "favour-tenants",
+    "gateway",
     "impure-shard-function",
     "kv",
     "kv-wasi",
@@ -70,8 +71,8 @@ const PYTHON_EXAMPLES: [(&str, &str); 1] = [("leaderboard", "leaderboard.py")];
 
 /// The JavaScript examples: a component's name and its module in `examples/`.
 const JAVASCRIPT_EXAMPLES: [(&str, &str); 3] = [
-    ("inboxes", "booking/inbox.ts"),
-    ("rooms", "booking/room.ts"),
+    ("inboxes", "booking/inboxes/handler.ts"),
+    ("rooms", "booking/rooms/handler.ts"),
     ("session-store", "session-store/sessions.js"),
 ];
 

@@ -53,7 +53,7 @@ impl LogQuery {
         let contains =
             |filter: &String| texts().any(|text| text.to_lowercase().contains(&filter.to_lowercase()));
         self.workload.as_deref().is_none_or(|filter| filter == workload)
-            && self.shard.is_none_or(|filter| filter == *shard)
+            && self.shard.is_none_or(|filter| filter == *shard && !line.gateway)
             && self.level.is_none_or(is_severe_enough)
             && self.containing.as_ref().is_none_or(contains)
     }
@@ -121,6 +121,9 @@ pub struct LogLine {
     pub workload: String,
     /// The shard whose instance logged the line.
     pub shard: u32,
+    /// Whether a gateway logged the line. A gateway runs on no shard, and `shard` is then 0.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub gateway: bool,
     /// The log level.
     pub level: String,
     /// A free-form category. Printed output uses `stdout` and `stderr`. Failures reported by the node use

@@ -36,6 +36,8 @@ pub(crate) struct DeployOptions {
     /// to a random shard instead, as in `cookie:NAME,random`. If the component generates session IDs, append
     /// `,from-response`, as in `header:mcp-session-id,from-response`. The node then assigns a new key to a
     /// request that has no session ID, and appends that key to the ID in the response.
+    ///
+    /// `none` makes the component a gateway, which has no state and runs on the node that receives a request.
     #[arg(long, value_name = "SOURCE")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) key_from: Option<KeyFrom>,
@@ -138,8 +140,8 @@ pub(crate) struct DeployOptions {
     /// Allow access to an external server or another workload. Can be repeated.
     ///
     /// `http:HOST` and `http:HOST:PORT` allow outgoing HTTP requests. `call:WORKLOAD` allows sending messages
-    /// to a workload, and `ask:WORKLOAD` allows querying it.
-    #[arg(long = "grant", value_name = "http:HOST|call:WORKLOAD|ask:WORKLOAD")]
+    /// to a workload, and `ask:WORKLOAD` allows querying it. `invoke:WORKLOAD` allows a gateway to call it.
+    #[arg(long = "grant", value_name = "http:HOST|call:WORKLOAD|ask:WORKLOAD|invoke:WORKLOAD")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) grants: Vec<Grant>,
     /// Whether the component may have imports that the runtime does not provide.

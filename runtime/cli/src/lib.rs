@@ -21,6 +21,7 @@ mod compiled_function;
 mod deploy_options;
 pub mod descriptors;
 mod duration;
+mod gateway_options;
 mod global;
 mod local_sql;
 mod node_selector;

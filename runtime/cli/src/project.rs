@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_api::text::{confusable_hint, decode};
 
 use crate::deploy_options::{DeployOptions, is_unset};
+use crate::gateway_options::GatewayOptions;
 
 /// Name of the project's manifest file.
 pub(crate) const PROJECT_FILE: &str = "shardloom.toml";
@@ -25,6 +26,8 @@ pub(crate) struct Project {
     /// Default deploy options.
     #[serde(default, skip_serializing_if = "is_unset")]
     pub(crate) deploy: DeployOptions,
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub(crate) gateway: GatewayOptions,
 }
 
 /// The role of a project's component.
@@ -97,6 +100,17 @@ pub(crate) enum Language {
 }
 
 impl Project {
+    /// Returns a project with default options.
+    pub(crate) fn new(name: &str, kind: ProjectKind, language: Language) -> Project {
+        Project {
+            name: name.to_owned(),
+            kind,
+            language,
+            deploy: DeployOptions::default(),
+            gateway: GatewayOptions::default(),
+        }
+    }
+
     /// Reads and validates the manifest of the project in `directory`.
     pub(crate) fn open(directory: &Path) -> anyhow::Result<Project> {
         let path = directory.join(PROJECT_FILE);
@@ -113,6 +127,7 @@ impl Project {
         let project: Project =
             toml::from_str(&text).with_context(|| format!("{}{}", path.display(), confusable_hint(&text)))?;
         check_name(&project.name).with_context(|| path.display().to_string())?;
+        project.check_gateway_options().with_context(|| path.display().to_string())?;
         if project.kind != ProjectKind::Workload && !is_unset(&project.deploy) {
             bail!("{}: remove [deploy], which does not apply to a {}", path.display(), project.kind);
         }
@@ -170,6 +185,12 @@ pub(crate) fn check_name(name: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+impl Language {
+    pub(crate) fn is_javascript(self) -> bool {
+        matches!(self, Language::Typescript | Language::Javascript)
+    }
+}
+
 impl fmt::Display for Language {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -201,7 +222,7 @@ mod tests {
         let project = Project::open(directory.path()).unwrap();
         let deploy = DeployOptions::default();
         let kind = ProjectKind::Workload;
-        assert_eq!(project, Project { name: "a-1".into(), kind, language: Language::Python, deploy });
+        assert_eq!(project, Project { deploy, ..Project::new("a-1", kind, Language::Python) });
         assert_eq!(project.component_path(Path::new("x")), Path::new("x/a-1.wasm"));
         for word in ["ts", "typescript"] {
             write(&format!("name = \"a\"\nlanguage = \"{word}\""));

@@ -3,6 +3,7 @@
 use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
 use shardloom_api::status::STATUS;
 use shardloom_control::features;
+use shardloom_control::level::FormatLevel;
 use shardloom_host::{inspect, level_11_import};
 use shardloom_protocol::digest::Digest;
 
@@ -33,9 +34,18 @@ pub(crate) fn check_node_builds(client: &Client, component: &[u8]) -> anyhow::Re
     let imports = inspect(component).map(|inspection| inspection.imports).unwrap_or_default();
     let imports = Vec::from_iter(imports.into_iter().map(|(name, _)| name));
     let Some(interface) = level_11_import(&imports) else { return Ok(()) };
+    check_level(client, &format!("`{interface}`"), features::FRAME_AND_TEXT_IMPORTS)
+}
+
+/// Fails if a node's build is too old for `feature`.
+pub(crate) fn check_level(
+    client: &Client,
+    feature: &str,
+    FormatLevel(level): FormatLevel,
+) -> anyhow::Result<()> {
     // The token may be limited to one workload.
     let Ok(status) = client.read(&STATUS) else { return Ok(()) };
-    let level = features::FRAME_AND_TEXT_IMPORTS.0;
+
     let outdated = status
         .value
         .nodes
@@ -44,7 +54,7 @@ pub(crate) fn check_node_builds(client: &Client, component: &[u8]) -> anyhow::Re
     let names = Vec::from_iter(outdated.map(|node| node.name.as_str()));
     anyhow::ensure!(
         names.is_empty(),
-        "`{interface}` requires format level {level}: first upgrade {}",
+        "{feature} requires format level {level}: first upgrade {}",
         names.join(", ")
     );
     Ok(())

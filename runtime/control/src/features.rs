@@ -118,3 +118,5 @@ pub const OBJECT_COMMANDS: FormatLevel = FormatLevel(11);
 pub const PAGE_PATCHES: FormatLevel = FormatLevel(11);
 /// Nodes relay calls with streamed bodies.
 pub const TUNNEL_RELAYS: FormatLevel = FormatLevel(11);
+/// Nodes run gateways, and owners accept their calls.
+pub const GATEWAYS: FormatLevel = FormatLevel(11);

@@ -51,6 +51,9 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
     if history_seconds.is_some() || limits.object_bytes.is_some() || limits.history_bytes.is_some() {
         return FormatLevel(11);
     }
+    if spec.is_gateway() || spec.invoked_workloads().next().is_some() {
+        return FormatLevel(11);
+    }
     // Older builds reject such a name when they decode it.
     if hosts.iter().any(|host| host.as_str().ends_with(|character: char| character.is_ascii_digit())) {
         return FormatLevel(11);

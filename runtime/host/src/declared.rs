@@ -82,7 +82,7 @@ pub fn declared_migrations(bytes: &[u8]) -> Option<Vec<MigrationScript>> {
     serde_json::from_slice(custom_sections(bytes, MIGRATIONS_SECTION).next()?).ok()
 }
 
-fn custom_sections<'a>(bytes: &'a [u8], name: &str) -> impl Iterator<Item = &'a [u8]> {
+pub(crate) fn custom_sections<'a>(bytes: &'a [u8], name: &str) -> impl Iterator<Item = &'a [u8]> {
     // Admission reports a malformed component.
     let payloads = Parser::new(0).parse_all(bytes).map_while(Result::ok);
     payloads.filter_map(move |payload| match payload {

@@ -105,8 +105,9 @@ impl Guest {
 
     /// Returns the WASI state, creating it if necessary.
     pub(crate) fn wasi(&mut self) -> &mut WasiState {
-        let Guest { wasi, config, log, limits, outgoing, clock, .. } = self;
-        let create = || WasiState::new(config, log, limits, clock.clone(), HttpHooks::new(outgoing.clone()));
+        let Guest { wasi, config, log, limits, outgoing, clock, transaction, .. } = self;
+        let hooks = || HttpHooks::new(outgoing.clone(), transaction.is_stateless());
+        let create = || WasiState::new(config, log, limits, clock.clone(), hooks());
         wasi.get_or_insert_with(|| Box::new(create()))
     }
 

@@ -90,6 +90,8 @@ pub struct InstanceContext {
     /// The destination of queries and ephemeral events. If `None`, queries fail and events are dropped.
     pub gateway: Option<Arc<dyn ObjectGateway>>,
     pub spans: SpanSink,
+    /// Whether the guest traps when it uses state. Such guests share half of the guest memory.
+    pub is_stateless: bool,
 }
 
 /// The reason why instantiation failed.
@@ -117,6 +119,8 @@ pub struct HandlerInstance {
     ticker: Arc<Ticker>,
     reply_limits: ReplyLimits,
     write_limits: WriteLimits,
+    /// The memory above which the instance needs recycling.
+    recycle_bytes: u64,
     stack_bytes: u64,
     dead: bool,
 }
@@ -177,14 +181,15 @@ impl HandlerInstance {
                 instances_max()
             ))
         })?;
-        let InstanceContext { info, config, log, outgoing, clock, recipients, gateway, spans } = context;
+        let InstanceContext { info, config, log, outgoing, clock, recipients, gateway, spans, is_stateless } =
+            context;
         let guest = Guest {
             info,
             config,
             log: InstanceLog::new(log),
-            limiter: StoreLimiter::new(limits),
+            limiter: if is_stateless { StoreLimiter::stateless(limits) } else { StoreLimiter::new(limits) },
             time_limiter: TimeLimiter::new(Duration::from_millis(limits.deadline_ms.into())),
-            transaction: TransactionSlot::default(),
+            transaction: TransactionSlot::new(is_stateless),
             buckets: Buckets::new(limits),
             database: handler.sql.clone().map(Database::new),
             key: String::new(),
@@ -232,9 +237,11 @@ impl HandlerInstance {
         else {
             return Err(InstantiateError::Timeout(TimeoutKind::Deadline));
         };
+        let initial_bytes = store.data().limiter.memory_bytes();
         match instantiation {
             Ok(exports) => Ok(HandlerInstance {
                 _slot: slot,
+                recycle_bytes: initial_bytes + limits.memory_bytes.saturating_sub(initial_bytes) / 4 * 3,
                 store,
                 exports,
                 ticker: Arc::clone(&handler.ticker),
@@ -397,6 +404,13 @@ impl HandlerInstance {
     /// dropped.
     pub fn error_tail(&self) -> ErrorTail {
         ErrorTail(self.store.data().log.clone())
+    }
+
+    /// Returns whether the instance has used most of its memory limit, and should be dropped between calls.
+    /// Garbage-collected languages rarely release memory, so a later call would otherwise hit the limit and
+    /// fail because of what earlier calls left behind.
+    pub fn needs_recycling(&self) -> bool {
+        self.memory_bytes() > self.recycle_bytes
     }
 
     /// Returns the current size of the instance's linear memory, including that of its SQLite.

@@ -11,7 +11,7 @@
 //!
 //! Modules, in reading order:
 //! - Limits: [`options`] (per host) and [`limits`] (per workload).
-//! - Uploaded components: [`world`], [`rejection`], `outline` and `declared`.
+//! - Uploaded components: [`world`], [`rejection`], `outline`, `declared` and [`site`].
 //! - Admission: [`host`], built on `artifacts` (disk storage), `compile`, `resident_memory`, `compile_child`,
 //!   `engine` and `loader`.
 //! - Workloads: [`handler`], [`call`] and [`stop`], plus `http`, `streams`, [`fields`], `wasi` and
@@ -37,6 +37,7 @@ pub mod options;
 pub mod outgoing;
 pub mod rejection;
 pub mod shard_function;
+pub mod site;
 pub mod sql;
 pub mod stop;
 pub mod weigher;
@@ -81,6 +82,7 @@ mod slots;
 mod sockets;
 mod spans;
 mod sql_import;
+mod stateless;
 mod streams;
 mod text;
 mod ticker;
@@ -101,7 +103,7 @@ pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHa
 pub use host::{AdmitError, AdmittedComponent, Host, HostError, LoadError};
 pub use limits::{Limits, LimitsError};
 pub use logs::{ErrorTail, GuestLine, LogLevel, LogSink, SharedLog};
-pub use memory::{has_spare_guest_memory, is_guest_memory_low, set_memory_limit};
+pub use memory::{has_spare_guest_memory, is_guest_memory_low, is_stateless_memory_low, set_memory_limit};
 pub use options::{CompileLimits, Compiler, HostOptions};
 pub use outgoing::{
     BODY_BUFFER_BYTES_MAX, OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts,
@@ -116,6 +118,7 @@ pub use shardloom_objects::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 pub use shardloom_objects::{StateError, StateView, Write};
 pub use shardloom_protocol::digest::Digest;
 pub use slots::instances_max;
+pub use stateless::NoState;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};

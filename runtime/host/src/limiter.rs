@@ -19,6 +19,8 @@ pub(crate) struct StoreLimiter {
     memory_bytes: u64,
     /// This store's part of the memory of all guests.
     reservation: MemoryReservation,
+    /// Its part of the memory of stateless guests, if it is one.
+    stateless_reservation: Option<MemoryReservation>,
     table_elements: u64,
     /// The limit that the guest hit most recently. The guest gets an error and may continue. If it traps,
     /// this limit is reported as the cause.
@@ -43,8 +45,16 @@ impl StoreLimiter {
             tables_max: limits.tables,
             memory_bytes: 0,
             reservation: MemoryReservation::default(),
+            stateless_reservation: None,
             table_elements: 0,
             hit: None,
+        }
+    }
+
+    pub(crate) fn stateless(limits: &Limits) -> StoreLimiter {
+        StoreLimiter {
+            stateless_reservation: Some(MemoryReservation::stateless()),
+            ..StoreLimiter::new(limits)
         }
     }
 
@@ -83,7 +93,8 @@ impl ResourceLimiter for StoreLimiter {
             self.hit = Some(LimitHit::Memory(self.memory_bytes_max));
             return Ok(false);
         }
-        if let Err(bytes_max) = self.reservation.grow(growth) {
+        let mut reservations = self.stateless_reservation.iter_mut().chain([&mut self.reservation]);
+        if let Err(bytes_max) = reservations.try_for_each(|reservation| reservation.grow(growth)) {
             self.hit = Some(LimitHit::TotalMemory(bytes_max));
             return Ok(false);
         }

@@ -8,6 +8,10 @@ use crate::slots::{are_slots_low, has_spare_slots};
 static PROCESS_POOL: MemoryPool =
     MemoryPool { used_bytes: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) };
 
+/// Stateless guests also count against this pool of half the size, so that the objects they call have memory.
+static STATELESS_POOL: MemoryPool =
+    MemoryPool { used_bytes: AtomicU64::new(0), bytes_max: AtomicU64::new(u64::MAX) };
+
 #[derive(Debug)]
 struct MemoryPool {
     used_bytes: AtomicU64,
@@ -17,6 +21,7 @@ struct MemoryPool {
 /// Sets the limit on the total linear memory of all guests in this process.
 pub fn set_memory_limit(bytes: u64) {
     PROCESS_POOL.bytes_max.store(bytes, Ordering::Relaxed);
+    STATELESS_POOL.bytes_max.store(bytes / 2, Ordering::Relaxed);
     crate::buffer_budget::set_from_guest_memory(bytes);
 }
 
@@ -24,6 +29,11 @@ pub fn set_memory_limit(bytes: u64) {
 /// mappings. Warm instances should then be evicted.
 pub fn is_guest_memory_low() -> bool {
     PROCESS_POOL.is_low() || are_slots_low()
+}
+
+/// Like [`is_guest_memory_low`], but also considers the share of stateless guests.
+pub fn is_stateless_memory_low() -> bool {
+    STATELESS_POOL.is_low() || is_guest_memory_low()
 }
 
 /// Returns whether guests use less than half of the memory limit and of the memory mappings, so that optional
@@ -47,6 +57,10 @@ impl Default for MemoryReservation {
 }
 
 impl MemoryReservation {
+    pub(crate) fn stateless() -> MemoryReservation {
+        MemoryReservation { pool: &STATELESS_POOL, bytes: 0 }
+    }
+
     /// Reserves `bytes` more. If the pool is exhausted, returns its limit as the error.
     pub(crate) fn grow(&mut self, bytes: u64) -> Result<(), u64> {
         let bytes_max = self.pool.bytes_max.load(Ordering::Relaxed);

@@ -6,11 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use http::HeaderName;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use shardloom_objects::queries::InvocationKind;
 use tokio::sync::{Semaphore, watch};
 use tokio::time::timeout;
+use wasmtime_wasi_http::DEFAULT_FORBIDDEN_HEADERS;
 use wasmtime_wasi_http::{Error as WasiError, RequestOptions, WasiBody, WasiHttpHooks};
 
 /// Maximum in-flight requests per instance. This is enough for a fan-out, but too few to flood a service.
@@ -122,12 +124,21 @@ pub(crate) struct HttpHooks {
     bodies: u32,
     /// Whether the current call is a query.
     pub(crate) purpose: InvocationKind,
+    /// Whether the guest sees `upgrade`, by which a gateway recognizes a WebSocket handshake.
+    shows_upgrade: bool,
 }
 
 impl HttpHooks {
-    pub(crate) fn new(outgoing: Option<Arc<dyn OutgoingHttp>>) -> HttpHooks {
+    pub(crate) fn new(outgoing: Option<Arc<dyn OutgoingHttp>>, shows_upgrade: bool) -> HttpHooks {
         let in_flight = Arc::new(Semaphore::new(REQUESTS_MAX));
-        HttpHooks { outgoing, in_flight, request_owner: None, bodies: 0, purpose: InvocationKind::Call }
+        HttpHooks {
+            outgoing,
+            in_flight,
+            request_owner: None,
+            bodies: 0,
+            purpose: InvocationKind::Call,
+            shows_upgrade,
+        }
     }
 
     pub(crate) fn start_call(&mut self) {
@@ -146,7 +157,20 @@ impl HttpHooks {
 /// The future that wasmtime polls while the response body arrives.
 type ConnectionDriver = Box<dyn Future<Output = Result<(), WasiError>> + Send>;
 
+fn is_forbidden(name: &HeaderName, shows_upgrade: bool) -> bool {
+    DEFAULT_FORBIDDEN_HEADERS.contains(name) && !(shows_upgrade && name == http::header::UPGRADE)
+}
+
 impl WasiHttpHooks for HttpHooks {
+    fn is_forbidden_header(&mut self, name: &HeaderName) -> bool {
+        is_forbidden(name, self.shows_upgrade)
+    }
+
+    fn forbidden_header_filter(&mut self) -> Arc<dyn Fn(&HeaderName) -> bool + Send + Sync> {
+        let shows_upgrade = self.shows_upgrade;
+        Arc::new(move |name| is_forbidden(name, shows_upgrade))
+    }
+
     /// Called once per body, before wasmtime requests the chunk size.
     fn p2_outgoing_body_buffer_chunks(&mut self) -> usize {
         self.bodies = self.bodies.saturating_add(1);

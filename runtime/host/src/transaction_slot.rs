@@ -11,6 +11,7 @@ use shardloom_objects::transaction::Transaction;
 use crate::buffer_budget::BufferLease;
 use crate::call::{CallError, CallOutput, Failure, Reply};
 use crate::cpu_time::TimeLimiter;
+use crate::stateless::StatelessAccess;
 
 /// A guest's current access to state. Clones refer to the same slot.
 #[derive(Clone, Default)]
@@ -20,6 +21,7 @@ pub(crate) struct TransactionSlot(Arc<SharedSlot>);
 struct SharedSlot {
     state: Mutex<TransactionState>,
     lease: BufferLease,
+    is_stateless: bool,
 }
 
 #[derive(Default)]
@@ -56,6 +58,14 @@ pub(crate) struct TransactionClosed;
 pub struct OpenTransaction;
 
 impl TransactionSlot {
+    pub(crate) fn new(is_stateless: bool) -> TransactionSlot {
+        TransactionSlot(Arc::new(SharedSlot { is_stateless, ..SharedSlot::default() }))
+    }
+
+    pub(crate) fn is_stateless(&self) -> bool {
+        self.0.is_stateless
+    }
+
     fn lock(&self) -> MutexGuard<'_, TransactionState> {
         self.0.state.lock()
     }
@@ -135,6 +145,9 @@ impl TransactionSlot {
         &self,
         operation: impl FnOnce(&mut Transaction) -> Result<T, StateError>,
     ) -> wasmtime::Result<Result<T, TransactionClosed>> {
+        if self.is_stateless() {
+            return Err(StatelessAccess.into());
+        }
         match &mut *self.lock() {
             TransactionState::Open(transaction) => Ok(Ok(operation(transaction)?)),
             TransactionState::Closed { was_used } => {

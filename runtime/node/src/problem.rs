@@ -113,6 +113,7 @@ impl From<AccessError> for Problem {
             AccessError::MissingCredentials(_)
             | AccessError::NodesOnly
             | AccessError::NodeRemoved
+            | AccessError::GatewayDenied { .. }
             | AccessError::HostOnly
             | AccessError::AmbiguousPath => None,
             AccessError::UnknownToken => Some(INVALID_TOKEN.to_owned()),

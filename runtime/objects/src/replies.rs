@@ -40,6 +40,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use shardloom_protocol::call::{CALLER, GuestReply, GuestRequest};
+use shardloom_protocol::gateway;
 
 use crate::rows::RowKind;
 use crate::state::{StateError, StateView, Write};
@@ -157,7 +158,10 @@ impl IdempotentCall {
         };
         let (by_caller, by_credentials) =
             (fingerprint_for(caller_hash), fingerprint_for(digest(&credentials)));
-        let (fingerprint, other_fingerprints) = if formats >= CALLERS_SINCE {
+        let (fingerprint, other_fingerprints) = if caller.starts_with(gateway::CALLER_PREFIX) {
+            // The users of a gateway have no credentials that would tell them apart.
+            (by_caller, [by_caller; 2])
+        } else if formats >= CALLERS_SINCE {
             (by_caller, [by_credentials, legacy])
         } else if formats >= PARTS_SINCE {
             (by_credentials, [by_caller, legacy])

@@ -63,7 +63,7 @@ export function logPart(name, signal) {
 
 /** @param {any} line */
 function lineOf(line) {
-  const where = `${cluster.nameOf(line.node)}, shard ${line.shard}`;
+  const where = `${cluster.nameOf(line.node)}, ${line.gateway ? "gateway" : `shard ${line.shard}`}`;
   const dropped = line.dropped > 0 ? ` (${count(line.dropped, "earlier line")} dropped)` : "";
   return make(
     "li",

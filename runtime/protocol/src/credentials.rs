@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::call::Call;
 use crate::digest::Digest;
+use crate::gateway::GatewayCaller;
 
 /// A client's credentials.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -16,6 +17,8 @@ pub enum Credentials {
     Token(Digest),
     /// A JSON Web Token that the receiving node has verified.
     Issued(VerifiedClaims),
+    /// A gateway on the receiving node. Since format level 11.
+    Gateway(GatewayCaller),
 }
 
 /// The claims of a verified JSON Web Token.

@@ -12,7 +12,7 @@ const HOST_BYTES_MAX: usize = 253;
 /// Maximum size of a workload name.
 const WORKLOAD_BYTES_MAX: usize = 255;
 
-/// One grant. Written `http:HOST`, `http:HOST:PORT`, `call:WORKLOAD` or `ask:WORKLOAD`.
+/// One grant. Written `http:HOST`, `http:HOST:PORT`, `call:WORKLOAD`, `ask:WORKLOAD` or `invoke:WORKLOAD`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Grant {
@@ -27,13 +27,15 @@ pub enum Grant {
     Call { workload: String },
     /// Queries to the keys of another workload. Since format level 9.
     Ask { workload: String },
+    /// A gateway's calls to a workload. Since format level 11.
+    Invoke { workload: String },
 }
 
 /// The text is not a valid grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a valid grant; use http:HOST or http:HOST:PORT with a single hostname, call:WORKLOAD \
-     or ask:WORKLOAD"
+    "{0:?} is not a valid grant; use http:HOST or http:HOST:PORT with a single hostname, call:WORKLOAD, \
+     ask:WORKLOAD or invoke:WORKLOAD"
 )]
 pub struct GrantError(String);
 
@@ -74,6 +76,9 @@ impl FromStr for Grant {
         if let Some(workload) = text.strip_prefix("ask:") {
             return parse_name(workload).map(|workload| Grant::Ask { workload }).ok_or_else(error);
         }
+        if let Some(workload) = text.strip_prefix("invoke:") {
+            return parse_name(workload).map(|workload| Grant::Invoke { workload }).ok_or_else(error);
+        }
         let authority = text.strip_prefix("http:").ok_or_else(error)?;
         let (host, port) = match authority.rsplit_once(':') {
             // The colons in an IPv6 address without brackets do not introduce a port.
@@ -97,6 +102,7 @@ impl fmt::Display for Grant {
             Grant::Http { host, port } => (host, port),
             Grant::Call { workload } => return write!(f, "call:{workload}"),
             Grant::Ask { workload } => return write!(f, "ask:{workload}"),
+            Grant::Invoke { workload } => return write!(f, "invoke:{workload}"),
         };
         match (host.contains(':'), port) {
             (false, None) => write!(f, "http:{host}"),

@@ -38,13 +38,16 @@ pub enum KeyFrom {
     /// A header or cookie whose value the component chooses. A request without it is assigned a key, which
     /// the value carries from then on.
     FromResponse(Box<KeyFrom>),
+    /// Requests have no key, and the workload is a [gateway](crate::gateway). Written `none`.
+    None,
 }
 
 /// The text is not a valid key source.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
     "{0:?} is not a valid key source; use path:1, header:NAME, query:NAME, cookie:NAME or whole-path \
-     (header, query and cookie accept the suffix `,random`; header and cookie accept `,from-response`)"
+     (header, query and cookie accept the suffix `,random`; header and cookie accept `,from-response`), \
+     or none for a gateway"
 )]
 pub struct KeyFromError(String);
 
@@ -65,6 +68,9 @@ impl FromStr for KeyFrom {
         let error = || KeyFromError(text.to_owned());
         if text == "whole-path" {
             return Ok(KeyFrom::WholePath);
+        }
+        if text == "none" {
+            return Ok(KeyFrom::None);
         }
         if text.len() > TEXT_BYTES_MAX {
             return Err(KeyFromError(format!("{}...", &text[..text.floor_char_boundary(TEXT_BYTES_MAX)])));
@@ -116,6 +122,7 @@ impl fmt::Display for KeyFrom {
             KeyFrom::Header(name) => write!(f, "header:{name}"),
             KeyFrom::Query(name) => write!(f, "query:{name}"),
             KeyFrom::Cookie(name) => write!(f, "cookie:{name}"),
+            KeyFrom::None => f.write_str("none"),
             KeyFrom::WholePath => f.write_str("whole-path"),
             KeyFrom::OrRandom(part) => write!(f, "{part}{OR_RANDOM}"),
             KeyFrom::FromResponse(part) => write!(f, "{part}{FROM_RESPONSE}"),

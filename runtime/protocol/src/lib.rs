@@ -4,7 +4,7 @@
 //! In reading order:
 //! - [`envelope`]: the header of every message; [`digest`]: component IDs;
 //! - [`workload`]: a deploy's specification, with [`key_from`], [`grant`], [`origin`] and [`admission`];
-//!   [`placement`]: where its keys are stored;
+//!   [`placement`]: where its keys are stored; [`gateway`]: workloads without keys;
 //! - [`call`] with [`trailers`]: a forwarded call; [`batch`]: its writes;
 //! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`],
 //!   [`listing`], [`sql`] and [`secret_keys`];
@@ -17,6 +17,7 @@ pub mod call;
 pub mod credentials;
 pub mod digest;
 pub mod envelope;
+pub mod gateway;
 pub mod grant;
 pub mod history;
 pub mod key_from;

@@ -23,6 +23,8 @@ impl KeyPlacement<'_> {
     pub fn is_compatible_with(self, other: KeyPlacement<'_>) -> bool {
         let same_part = match (self.key_from, other.key_from) {
             (Some(ours), Some(other)) => ours.part() == other.part(),
+            // A gateway reaches no state.
+            (Some(KeyFrom::None), None) | (None, Some(KeyFrom::None)) => false,
             // A shard handler gets its keys from the caller.
             _ => true,
         };

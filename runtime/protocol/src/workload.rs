@@ -250,7 +250,7 @@ pub struct HttpSpec {
 #[expect(dead_code, reason = "only its description is used")]
 struct Http {
     /// The source of a request's key: `path:N`, `header:NAME`, `query:NAME`, `cookie:NAME` or `whole-path`,
-    /// optionally followed by `,random` or `,from-response`.
+    /// optionally followed by `,random` or `,from-response`. A gateway has `none`.
     key_from: String,
     /// Whether instances are reused across requests: `never` or `always`.
     reuse: Option<String>,

@@ -22,6 +22,13 @@ pub(super) const TESTS: &[&str] = &[
     // The guarantees hold in the simulator, and every ready node serves despite a broken link.
     "each_scenario_passes",
     "broken_link_is_survived_and_replays",
+    // A gateway calls only granted workloads, and each of its calls commits at most once.
+    "gateways::access::only_granted_calls_reach_objects",
+    "gateways::access::clients_and_outside_hosts_cannot_act_as_the_gateway",
+    "gateways::access::sockets_last_as_long_as_the_grant",
+    "gateways::deploys::interrupted_deploy_keeps_serving_and_can_be_repeated",
+    "gateways::failures::inner_call_commits_once_when_the_owner_dies",
+    "gateways::files::files_come_first_and_the_fallback_last",
     // A rolling upgrade fails no call and loses no state.
     "upgrades::rolling_upgrade_fails_no_call",
     "upgrades::stored_state::survives_rolling_upgrade",

@@ -132,6 +132,7 @@ impl Fixture {
         });
         let log = SharedLog::new(sink, limits);
         InstanceContext {
+            is_stateless: false,
             info,
             config: Arc::new(config),
             log,

@@ -13,6 +13,7 @@ mod token_scope;
 pub(crate) mod token_secret;
 mod visibility;
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::sync::Arc;
 
@@ -25,7 +26,7 @@ use shardloom_sharding::ids::NodeId;
 pub use self::token_scope::OperationTarget;
 use self::token_scope::{check_scope, check_workload_scope};
 pub use self::visibility::{Visibility, path_segments};
-use crate::view::Workload;
+use crate::view::{View, Workload};
 
 /// The originator of a request.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,13 +68,21 @@ pub struct RunRequest {
     version: Arc<Workload>,
     trigger: Trigger,
     visibility: Visibility,
+    /// The gateways that may call the workload.
+    invokers: Option<Arc<BTreeSet<String>>>,
 }
 
 impl RunRequest {
     /// `target` is the method or, for an HTTP component, the path and query.
     pub fn new(version: Arc<Workload>, trigger: Trigger, target: &str) -> RunRequest {
         let visibility = Visibility::for_target(&version.spec, target);
-        RunRequest { version, trigger, visibility }
+        RunRequest { version, trigger, visibility, invokers: None }
+    }
+
+    /// Also admits the gateways that have a grant for the workload in `view`.
+    #[must_use]
+    pub fn with_grants(self, view: &View) -> RunRequest {
+        RunRequest { invokers: view.invokers.get(&self.version.name).cloned(), ..self }
     }
 }
 
@@ -118,9 +127,27 @@ pub enum AccessPolicy<'a> {
 /// An action that requires authorization.
 pub trait Protected {
     fn policy(&self) -> AccessPolicy<'_>;
+
+    /// Checks that the gateway has a grant for this action.
+    fn check_gateway(&self, gateway: &str) -> Result<(), AccessError>;
 }
 
 impl Protected for RunRequest {
+    fn check_gateway(&self, gateway: &str) -> Result<(), AccessError> {
+        let workload = &self.version.name;
+        let reason = if self.version.spec.is_gateway() {
+            "a gateway cannot call another gateway".to_owned()
+        } else if !self.invokers.as_ref().is_some_and(|invokers| invokers.contains(gateway)) {
+            format!("list that project in `workloads` of [gateway], or deploy with --grant invoke:{workload}")
+        } else if matches!(self.version.spec.callers, AuthMode::Jwt { .. }) {
+            // Such a handler trusts the `authorization` header, which a gateway could set to anything.
+            "that workload requires a JWT: deploy it with --callers token".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(AccessError::GatewayDenied { gateway: gateway.to_owned(), workload: workload.clone(), reason })
+    }
+
     fn policy(&self) -> AccessPolicy<'_> {
         match (self.trigger, self.visibility) {
             (Trigger::Stored | Trigger::Delivered | Trigger::Manual, _)
@@ -146,6 +173,10 @@ impl Protected for RunRequest {
 }
 
 impl Protected for ClusterAction {
+    fn check_gateway(&self, _: &str) -> Result<(), AccessError> {
+        Err(AccessError::MissingCredentials("this cluster".into()))
+    }
+
     fn policy(&self) -> AccessPolicy<'_> {
         match self {
             ClusterAction::Operation(role, target) => AccessPolicy::Role(*role, target),
@@ -188,6 +219,8 @@ pub enum AccessError {
         /// The deploy flags that exceed the scope.
         flags: String,
     },
+    #[error("the gateway {gateway} may not call {workload}: {reason}")]
+    GatewayDenied { gateway: String, workload: String, reason: String },
     #[error("only cluster nodes may send this request")]
     NodesOnly,
     #[error("the node that received this call was removed from the cluster: use another node")]
@@ -214,7 +247,9 @@ impl AccessError {
             AccessError::InsufficientRole { .. }
             | AccessError::OutOfScope { .. }
             | AccessError::OptionsOutOfScope { .. } => Code::Forbidden,
-            AccessError::NodesOnly | AccessError::HostOnly => Code::Forbidden,
+            AccessError::NodesOnly | AccessError::HostOnly | AccessError::GatewayDenied { .. } => {
+                Code::Forbidden
+            }
             AccessError::AmbiguousPath => Code::BadRequest,
             AccessError::NodeRemoved => Code::NoLeader,
         }
@@ -251,7 +286,7 @@ pub fn check_access<T: Protected>(
 ) -> Result<Permitted<T>, AccessError> {
     let holder = |credentials: &Credentials| match credentials {
         Credentials::Token(digest) => tokens.find_by_digest(&digest.0).ok_or(AccessError::UnknownToken),
-        Credentials::Nothing | Credentials::Issued(_) => {
+        Credentials::Nothing | Credentials::Issued(_) | Credentials::Gateway(_) => {
             Err(AccessError::MissingCredentials("this cluster".into()))
         }
     };
@@ -271,6 +306,10 @@ pub fn check_access<T: Protected>(
         }
         (_, Identity::PreAuthorized(name)) => {
             name.clone().map_or(Principal::Anonymous, Principal::PreAuthorized)
+        }
+        (_, Identity::Client(Credentials::Gateway(caller))) => {
+            action.check_gateway(&caller.gateway)?;
+            caller.name().map_or(Principal::Anonymous, Principal::PreAuthorized)
         }
         (AccessPolicy::Open, Identity::Client(Credentials::Nothing)) => Principal::Anonymous,
         (AccessPolicy::Open, Identity::Client(credentials)) => {
@@ -305,7 +344,8 @@ pub fn check_access<T: Protected>(
 }
 
 impl Permitted<RunRequest> {
-    /// Returns the caller name that components see: `token:NAME`, `jwt:SUBJECT`, or `None` if anonymous.
+    /// Returns the caller name that components see: `token:NAME`, `jwt:SUBJECT`, `gateway:NAME/SUBJECT`, or
+    /// `None` if anonymous.
     pub fn caller(&self) -> Option<String> {
         match &self.principal {
             Principal::Token { name, .. } => Some(format!("token:{name}")),

@@ -109,7 +109,9 @@ impl Permitted<ClusterAction> {
 /// Returns the deploy flags that have an effect outside the token's workloads.
 fn out_of_scope_flags(limits: &TokenLimits, spec: &WorkloadSpec, labels: &Labels) -> BTreeSet<String> {
     let out_of_scope_grants = spec.grants.iter().filter(|grant| match grant {
-        Grant::Call { workload } | Grant::Ask { workload } => !limits.covers(workload),
+        Grant::Call { workload } | Grant::Ask { workload } | Grant::Invoke { workload } => {
+            !limits.covers(workload)
+        }
         Grant::Http { .. } => false,
     });
     let grants = out_of_scope_grants.map(|grant| format!("--grant {grant}"));

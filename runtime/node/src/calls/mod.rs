@@ -15,10 +15,12 @@
 //!
 //! In addition, [`shared_rows`] serializes writes to the rows that a shard's objects share, and
 //! [`other_objects`] lets a guest query other objects. A call leaves deferred work in [`follow_up`] and
-//! statistics in [`records`]. [`load_reports`] summarizes the load of the shards.
+//! statistics in [`records`]. [`load_reports`] summarizes the load of the shards. [`gateways`] run on the
+//! receiving node, outside this path.
 
 pub mod cancel_handle;
 pub mod follow_up;
+pub mod gateways;
 mod history_writes;
 pub mod idempotency;
 pub mod in_flight;

@@ -1,10 +1,13 @@
 //! Cluster time, which timers use. It is derived from the voters' clocks (rule 32), and advances with this
 //! node's monotonic clock between updates.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use tokio::sync::Notify;
+
+use shardloom_host::Clock;
 
 /// This node's estimate of the cluster time.
 #[derive(Debug)]
@@ -36,6 +39,14 @@ impl Default for ClusterTime {
 }
 
 impl ClusterTime {
+    /// Returns the clock that guests read.
+    pub fn guest_clock(self: &Arc<Self>) -> Clock {
+        let (time, local_clock) = (Arc::clone(self), Clock::default());
+        // Calls wait until the cluster time is known. The local clock is the fallback for clusters in which
+        // some members run another build.
+        Clock::new(move || time.for_guests().unwrap_or_else(|| local_clock.unix_time()))
+    }
+
     /// Returns milliseconds since the Unix epoch, or `None` until enough members have reported their clocks.
     pub fn now(&self) -> Option<u64> {
         self.since_epoch().map(|now| now.as_millis() as u64)

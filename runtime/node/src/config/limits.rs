@@ -55,6 +55,9 @@ pub struct Limits {
     /// Maximum number of concurrently busy objects per workload in object scope. Set above the number that
     /// would be slow for a legitimate reason. Each occupies an instance until its call finishes.
     pub busy_objects_max: u64,
+    /// Maximum number of concurrent requests in one gateway. Each occupies an instance, also while it waits
+    /// for objects. Files and forwarded sockets do not count.
+    pub gateway_requests_max: u64,
     /// Maximum number of open outgoing requests of all guests. Each uses a file descriptor. One workload can
     /// use half, which lets thousands of workflow steps wait at once.
     pub outgoing_requests_max: u64,
@@ -107,6 +110,7 @@ impl Default for Limits {
             calls_in_flight_bytes_max: 512 * MIB,
             instances_max: 5_000,
             busy_objects_max: 256,
+            gateway_requests_max: 1_024,
             outgoing_requests_max: 8192,
             guests_memory_bytes_max: machine::memory_bytes() / 2,
             call_threads: cpus,
@@ -159,6 +163,7 @@ impl Limits {
         check_range("limits.calls_in_flight_bytes_max", self.calls_in_flight_bytes_max, MIB, u64::MAX)?;
         check_range("limits.instances_max", self.instances_max, 1, 10_000_000)?;
         check_range("limits.busy_objects_max", self.busy_objects_max, 1, 10_000_000)?;
+        check_range("limits.gateway_requests_max", self.gateway_requests_max, 1, 10_000_000)?;
         check_range("limits.outgoing_requests_max", self.outgoing_requests_max, 2, 1_000_000)?;
         check_range("limits.guests_memory_bytes_max", self.guests_memory_bytes_max, MIB, u64::MAX)?;
         check_range("limits.call_threads", self.call_threads, 1, THREADS_MAX)?;

@@ -87,15 +87,17 @@ impl Default for GuestLog {
 }
 
 impl GuestLog {
-    /// Returns the log sink for a workload's guest on one shard. It writes to this log and to the node's log.
-    pub fn sink(self: &Arc<Self>, workload: &str, shard: ShardId) -> LogSink {
+    /// Returns the log sink for a workload's guest on one shard, or for a gateway. It writes to this log and
+    /// to the node's log.
+    pub fn sink(self: &Arc<Self>, workload: &str, shard: Option<ShardId>) -> LogSink {
         let (lines, workload): (_, Arc<str>) = (Arc::clone(self), Arc::from(workload));
         LogSink::new(move |line: GuestLine<'_>| {
             trace(&workload, shard, &line);
             lines.push(LogLine {
                 at_ms: now_unix_ms(),
                 workload: workload.to_string(),
-                shard: shard.0,
+                shard: shard.map_or(0, |shard| shard.0),
+                gateway: shard.is_none(),
                 level: level_name(line.level).to_owned(),
                 context: line.context.to_owned(),
                 message: line.message.to_owned(),
@@ -173,24 +175,25 @@ fn level_name(level: LogLevel) -> &'static str {
 }
 
 /// Writes a line to the node's log.
-fn trace(workload: &str, shard: ShardId, line: &GuestLine<'_>) {
+fn trace(workload: &str, shard: Option<ShardId>, line: &GuestLine<'_>) {
     let GuestLine { level, context, message, dropped } = line;
     let message = escape_line(message);
+    let shard = shard.map(tracing::field::display);
     match level {
         LogLevel::Trace => {
-            tracing::trace!(target: "guest", workload, %shard, context, dropped, "{message}")
+            tracing::trace!(target: "guest", workload, shard, context, dropped, "{message}")
         }
         LogLevel::Debug => {
-            tracing::debug!(target: "guest", workload, %shard, context, dropped, "{message}")
+            tracing::debug!(target: "guest", workload, shard, context, dropped, "{message}")
         }
         LogLevel::Info => {
-            tracing::info!(target: "guest", workload, %shard, context, dropped, "{message}")
+            tracing::info!(target: "guest", workload, shard, context, dropped, "{message}")
         }
         LogLevel::Warn => {
-            tracing::warn!(target: "guest", workload, %shard, context, dropped, "{message}")
+            tracing::warn!(target: "guest", workload, shard, context, dropped, "{message}")
         }
         LogLevel::Error | LogLevel::Critical => {
-            tracing::error!(target: "guest", workload, %shard, context, dropped, "{message}");
+            tracing::error!(target: "guest", workload, shard, context, dropped, "{message}");
         }
     }
 }

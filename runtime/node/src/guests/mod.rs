@@ -272,7 +272,7 @@ impl GuestRuntime {
                 };
                 let limits = limits(&trial.limits);
                 let setting = InstanceContext {
-                    log: SharedLog::new(self.lines.sink(&trial.workload, placement.shard), &limits),
+                    log: SharedLog::new(self.lines.sink(&trial.workload, Some(placement.shard)), &limits),
                     info: placement,
                     config: Arc::new(self.secrets.overlay(trial.config.clone(), &trial.workload, &secrets)),
                     outgoing: None,
@@ -280,6 +280,7 @@ impl GuestRuntime {
                     recipients: Recipients::default(),
                     gateway: None,
                     spans: SpanSink::default(),
+                    is_stateless: false,
                 };
                 HandlerInstance::instantiate(&handler, &limits, setting)
                     .await

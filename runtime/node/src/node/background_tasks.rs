@@ -110,6 +110,7 @@ async fn sample_loads(server: &NodeServer) {
             slots.sample_loads(&view, last.elapsed());
             slots.release_instances(&view);
         }
+        server.gateways.prune(&server.cluster.view());
         last = Instant::now();
     }
 }

@@ -40,6 +40,7 @@ use self::shutdown::Shutdown;
 use self::subscriptions::FeedSubscribers;
 use self::workload_locks::WorkloadLocks;
 use crate::admission::Admission;
+use crate::calls::gateways::Gateways;
 use crate::calls::load_reports::LoadReporter;
 use crate::calls::router::CallRouter;
 use crate::calls::router::relays;
@@ -73,6 +74,7 @@ pub struct NodeServer {
     pub guests: Arc<GuestRuntime>,
     /// Routes calls to their shards.
     pub router: CallRouter,
+    pub gateways: Gateways,
     /// Feed subscriptions of this node's clients.
     pub subscriptions: FeedSubscribers,
     /// HTTP settings, set before the first client is accepted.
@@ -125,6 +127,7 @@ impl NodeServer {
         );
         let admission = Admission::new(Arc::clone(&router.limiter));
         Arc::new(NodeServer {
+            gateways: Gateways::new(Arc::clone(&cluster), Arc::clone(&guests), Arc::clone(&metrics), &limits),
             cluster,
             guests,
             router,
@@ -199,7 +202,12 @@ impl NodeServer {
     pub async fn shut_down(&self, wait_max: Duration) {
         self.begin_shutdown();
         self.shutdown.close.cancel();
-        let _ = tokio::time::timeout(wait_max, self.shutdown.done.cancelled()).await;
+        self.gateways.tasks.close();
+        let finished = async {
+            self.shutdown.done.cancelled().await;
+            self.gateways.tasks.wait().await;
+        };
+        let _ = tokio::time::timeout(wait_max, finished).await;
     }
 
     /// Returns whether [`NodeServer::begin_shutdown`] was called.

@@ -82,6 +82,7 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
         messages_retained_until: 0,
         secrets: Arc::default(),
         hosts: Default::default(),
+        invokers: Default::default(),
         erasures: Arc::default(),
         restores: Arc::default(),
         operations: Arc::default(),

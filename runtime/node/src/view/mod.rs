@@ -66,6 +66,8 @@ pub struct View {
     pub workloads: BTreeMap<String, Arc<Workload>>,
     /// The workload of each `--host` of a current version or a canary.
     pub hosts: BTreeMap<String, String>,
+    /// For each workload, the gateways that have the grant to invoke it.
+    pub invokers: BTreeMap<String, Arc<BTreeSet<String>>>,
     /// The labels that each workload requires of shard owners.
     pub required_labels: BTreeMap<String, Labels>,
     /// For each undeployed workload, the shard function that placed its state.
@@ -125,11 +127,12 @@ pub struct View {
 #[derive(Debug)]
 pub struct SubscriptionBasis {
     activation: Option<u64>,
+    invokers: Option<Arc<BTreeSet<String>>>,
     access: Arc<AccessTokens>,
 }
 
 impl SubscriptionBasis {
-    /// Returns whether both have the same activation. Nothing else matters for a subscriber without a token.
+    /// Returns whether both have the same activation. Nothing else matters for an anonymous subscriber.
     pub fn has_same_activation(&self, other: &SubscriptionBasis) -> bool {
         self.activation == other.activation
     }
@@ -138,6 +141,7 @@ impl SubscriptionBasis {
 impl PartialEq for SubscriptionBasis {
     fn eq(&self, other: &SubscriptionBasis) -> bool {
         self.has_same_activation(other)
+            && self.invokers == other.invokers
             && (Arc::ptr_eq(&self.access, &other.access) || self.access == other.access)
     }
 }
@@ -322,7 +326,8 @@ impl View {
     /// Returns the current basis of subscriptions to a workload.
     pub fn subscription_basis(&self, workload: &str) -> SubscriptionBasis {
         let activation = self.workloads.get(workload).map(|found| found.activation);
-        SubscriptionBasis { activation, access: Arc::clone(&self.access) }
+        let invokers = self.invokers.get(workload).cloned();
+        SubscriptionBasis { activation, invokers, access: Arc::clone(&self.access) }
     }
 
     /// Returns the origin of a workload's messages, which identifies its last restore. Returns 0 if it was
@@ -363,6 +368,13 @@ impl View {
             version.spec.hosts.iter().map(move |host| (host.as_str().to_owned(), version.name.clone()))
         });
         self.hosts = hosts.collect();
+        self.invokers.clear();
+        for gateway in self.workloads.values() {
+            for target in gateway.spec.invoked_workloads() {
+                Arc::make_mut(self.invokers.entry(target.to_owned()).or_default())
+                    .insert(gateway.name.clone());
+            }
+        }
         let labels = |name: &String| Some((name.clone(), state.exclusions.required_by(name)?.clone()));
         self.required_labels = state.workloads.keys().filter_map(labels).collect();
         self.undeployed_shard_functions = state.left_by.clone();

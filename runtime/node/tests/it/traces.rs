@@ -83,3 +83,20 @@ async fn forwarded_write_produces_one_trace() {
     assert!(parts.iter().all(|part| part.parent_span_id == call.span_id));
     assert!(parts.is_sorted_by_key(|part| part.start_time_unix_nano), "{parts:?}");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn gateway_call_continues_the_trace() {
+    let cluster = TestCluster::start(1).await;
+    let (client, server) = (cluster.client(0), cluster.server(0));
+    client.deploy("counter").await;
+    let options = serde_json::json!({ "http": { "key_from": "none" }, "grants": ["invoke:counter"] });
+    crate::web::deploy(&client, "gateway", options).await;
+    let (address, spans) = start_collector();
+    let config = TraceConfig { collector: Some(format!("http://{address}")), share: 1.0 };
+    server.router.records.traces.start(&config, NodeId(0), Default::default()).unwrap();
+    assert_eq!(client.send("POST", "/w/gateway/v1/call/counter/a?method=add", &[], b"1").await.text(), "1");
+    tokio::task::spawn_blocking(move || server.router.records.traces.shutdown()).await.unwrap();
+
+    let spans = spans.lock().unwrap();
+    assert_eq!(spans["call counter"].parent_span_id, spans["call gateway"].span_id);
+}

@@ -21,7 +21,7 @@ async fn try_deploy(client: &Client, name: &str, overrides: Value) -> Reply {
     client.admin("PUT", &format!("/v1/workloads/{name}"), manifest.to_string().as_bytes()).await
 }
 
-async fn deploy(client: &Client, name: &str, overrides: Value) {
+pub(crate) async fn deploy(client: &Client, name: &str, overrides: Value) {
     let reply = try_deploy(client, name, overrides).await;
     assert_eq!(reply.status, 200, "{}", reply.text());
 }

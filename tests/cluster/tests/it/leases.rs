@@ -41,6 +41,7 @@ fn site_partition_causes_no_stale_reads() {
             (0..SITE_KEYS).map(|key| cluster.owner_of(&write(key)?)).collect::<Result<_>>()?;
         let seed = 21;
         let load = SharedLoad {
+            with_gateway: false,
             healthy: Vec::new(),
             faulty: cluster.urls(),
             clients: 6,

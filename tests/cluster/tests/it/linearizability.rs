@@ -38,6 +38,7 @@ fn under_load(
         nodes.map(|index| cluster.url(index, "")).collect::<Vec<_>>()
     };
     let load = SharedLoad {
+        with_gateway: false,
         healthy: urls(false),
         faulty: urls(true),
         clients: 6,

@@ -23,6 +23,7 @@ mod failure_reporting;
 mod fences;
 mod formation;
 mod full_disk;
+mod gateways;
 mod generated_client;
 mod grpc;
 mod http2_suite;

@@ -15,7 +15,7 @@ use crate::upgrades::wait_for_latest_format_level;
 /// The deadline of each wait, generous for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
-fn next_message(socket: &mut Socket) -> Result<String> {
+pub(crate) fn next_message(socket: &mut Socket) -> Result<String> {
     until("a message", WAIT_TIMEOUT, || {
         socket.read().map_err(|error| FatalError(error.to_string()))?.context("no message has arrived")
     })

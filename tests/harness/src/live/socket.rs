@@ -15,8 +15,13 @@ pub struct Socket(WebSocket<TcpStream>);
 impl Socket {
     /// Opens a socket that receives the events of `topics`.
     pub fn open(node: SocketAddr, room: &str, topics: &str) -> Result<Self> {
-        let address = format!("ws://{node}{}", call_path(WORKLOAD, room, "talk"));
-        let request = ClientRequestBuilder::new(address.parse()?).with_header("x-topics", topics);
+        Self::open_path(node, &call_path(WORKLOAD, room, "talk"), ("x-topics", topics))
+    }
+
+    /// Opens a socket to any path, with one additional header.
+    pub fn open_path(node: SocketAddr, path: &str, (name, value): (&str, &str)) -> Result<Self> {
+        let address = format!("ws://{node}{path}");
+        let request = ClientRequestBuilder::new(address.parse()?).with_header(name, value);
         let stream = connect(node)?;
         stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let (socket, _) = tungstenite::client(request, stream).map_err(|error| anyhow!("{error}"))?;

@@ -3,7 +3,7 @@
 //! Some clients call healthy nodes, and each of their calls must be answered. The others call the faulty
 //! nodes. They use a short timeout and then move on, so some of their calls execute long after they have
 //! timed out. Only additions are retried, under the same idempotency key and through any node, until they get
-//! a reply.
+//! a reply. Additions through the gateway have no key and are sent once, so a rerun would show.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -39,6 +39,9 @@ const RETRY_TIMEOUT: Duration = Duration::from_secs(90);
 /// The pause after a failed call. Without it, a dead node would flood the record with failures.
 const RETRY_DELAY: Duration = Duration::from_millis(20);
 
+/// The name of the gateway and of its guest.
+const GATEWAY: &str = "gateway";
+
 /// The configuration of the load on shared objects.
 pub struct SharedLoad {
     /// Nodes through which every call must be answered. Empty if [`SharedLoad::faulty`] lists all nodes.
@@ -52,6 +55,8 @@ pub struct SharedLoad {
     pub seed: u64,
     /// A prefix that separates this load's keys from those of other loads.
     pub name: String,
+    /// Whether a third of the additions go through the gateway.
+    pub with_gateway: bool,
     /// The number of calls answered so far.
     pub completed: AtomicU64,
 }
@@ -67,6 +72,15 @@ impl SharedLoad {
         [AppendList::WORKLOAD, Counter::WORKLOAD]
             .iter()
             .try_for_each(|guest| cluster.deploy(guest, guest, &by_object))
+    }
+
+    /// Deploys the gateway, which needs format level 11.
+    pub fn deploy_gateway(cluster: &Cluster) -> Result<()> {
+        cluster.deploy(
+            GATEWAY,
+            GATEWAY,
+            &["--key-from=none", "--reuse", &format!("--grant=invoke:{}", Counter::WORKLOAD)],
+        )
     }
 
     /// Runs the load during `action`, and then reads every object once more.
@@ -242,7 +256,10 @@ impl<'a> SharedClient<'a> {
 
     fn send<S: ModelledGuest>(&mut self, key: &str, call: &S::Call) -> CallOutcome<S::Answer> {
         let (method, body) = S::request(call);
-        let retries = S::WORKLOAD == Counter::WORKLOAD && !S::is_read(call);
+        let is_addition = S::WORKLOAD == Counter::WORKLOAD && !S::is_read(call);
+        let uses_gateway = is_addition && self.shared.load.with_gateway && self.random.below(3) == 0;
+        let prefix = if uses_gateway { format!("/w/{GATEWAY}") } else { String::new() };
+        let retries = is_addition && !uses_gateway;
         let idempotency =
             retries.then(|| format!("{}-{}-{}", self.shared.load.name, self.number, self.sequence));
         let faulty_timeout =
@@ -260,11 +277,17 @@ impl<'a> SharedClient<'a> {
         let mut nodes = self.nodes;
         loop {
             self.sequence += 1;
-            let (end, replied_at) = attempt.send_timed(&self.http, &nodes[self.sequence % nodes.len()]);
+            let base = format!("{}{prefix}", nodes[self.sequence % nodes.len()]);
+            let (end, replied_at) = attempt.send_timed(&self.http, &base);
             match end {
                 AttemptOutcome::Answered(reply) => {
                     if self.must_answer {
                         self.record.slowest = self.record.slowest.max(started.elapsed());
+                    }
+                    if uses_gateway {
+                        self.record.gateway_writes += 1;
+                    } else if let Err(error) = self.record.epochs.record(&reply) {
+                        self.record.violations.push(format!("{error:#}"));
                     }
                     return self.handle_reply::<S>(key, call, &reply);
                 }
@@ -290,9 +313,6 @@ impl<'a> SharedClient<'a> {
         call: &S::Call,
         reply: &Reply,
     ) -> CallOutcome<S::Answer> {
-        if let Err(error) = self.record.epochs.record(reply) {
-            self.record.violations.push(format!("{error:#}"));
-        }
         self.record.replayed += u64::from(!reply.header("idempotent-replayed").is_empty());
         match S::parse_reply(call, reply) {
             Ok(answer) => CallOutcome::Answered(self.nanoseconds(reply.received), answer),

@@ -19,6 +19,8 @@ pub struct SharedReport {
     pub violations: Vec<String>,
     /// The number of answered writes.
     pub writes: u64,
+    /// The number of additions that were answered through the gateway.
+    pub gateway_writes: u64,
     /// Replies that were replayed from an earlier attempt with the same idempotency key.
     pub replayed: u64,
     /// The longest duration of an operation through healthy nodes.
@@ -34,6 +36,7 @@ pub struct SharedStats {
     pub operations: u64,
     /// Answered writes.
     pub writes: u64,
+    pub gateway_writes: u64,
     /// Operations with an unknown outcome.
     pub pending: u64,
     pub keys: u64,
@@ -50,6 +53,7 @@ impl SharedReport {
         self.failures.extend(other.failures);
         self.violations.extend(other.violations);
         self.writes += other.writes;
+        self.gateway_writes += other.gateway_writes;
         self.replayed += other.replayed;
         self.slowest = self.slowest.max(other.slowest);
         if let Err(error) = self.epochs.merge(other.epochs) {
@@ -98,6 +102,7 @@ impl SharedReport {
         SharedStats {
             operations: times.answered.len() as u64,
             writes: self.writes,
+            gateway_writes: self.gateway_writes,
             pending: times.pending,
             keys: times.keys,
             longest_gap: times.longest_gap(),

@@ -72,6 +72,7 @@ pub(super) fn deploy(cluster: &Cluster, is_older: bool) -> Result<()> {
     }
     // Deploys are rejected until the leader raises the format level, a few seconds after startup.
     cluster.wait("the workloads to deploy", RESTART_TIMEOUT, SharedLoad::deploy)?;
+    cluster.wait("the gateway to deploy", RESTART_TIMEOUT, SharedLoad::deploy_gateway)?;
     cluster.wait("the message and timer workloads to deploy", RESTART_TIMEOUT, DurableCallLoad::deploy)?;
     cluster.wait("the feed workload to deploy", RESTART_TIMEOUT, LiveLoad::deploy)
 }
@@ -121,6 +122,7 @@ impl FaultRun<'_> {
         let durable_load = Some(durable_load).filter(|_| !self.with_upgrade);
         let live = (!self.with_upgrade).then(|| LiveLoad::new(cluster, &name, self.seed)).transpose()?;
         let shared_load = SharedLoad {
+            with_gateway: !self.with_upgrade,
             healthy: steady,
             faulty,
             clients,

@@ -2,29 +2,30 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::Args;
 use sha2::{Digest as _, Sha256};
 use shardloom_api::Code;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::manifest::Manifest;
-use shardloom_api::workloads::{DEPLOY, Deploy as Deployed, SHOW};
+use shardloom_api::workloads::{Deploy as Deployed, SHOW};
+use shardloom_control::features;
 use shardloom_host::DeclaredSettings;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::canary::CanaryShare;
 
+use super::application::{BuiltWorkload, describe_interruption};
 use super::{differences, label_notice};
-use crate::client::{ApiResponse, Client, LONG_TIMEOUT};
+use crate::client::Client;
 use crate::client_error::ClientError;
 use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
-pub(crate) use crate::project::is_built_in;
 use crate::project::{Project, ProjectKind};
 use crate::prompt::PromptMode;
-use crate::upload::{check_node_builds, upload_bytes};
-use crate::{access_changes, progress};
+use crate::upload::{check_level, check_node_builds, upload_bytes};
+use crate::{access_changes, output};
 
 /// The largest file that the CLI uploads. Nodes have their own, lower limit.
 const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
@@ -39,6 +40,9 @@ const NOT_DEPLOYED: &str = "nothing was deployed";
 /// Only the shard function and `--history` are inherited from the previous version. Any other setting that
 /// you omit returns to its default. Differences from the previous version are printed to standard error, or
 /// included in the `--json` output.
+///
+/// If the project is a gateway, the projects in its `workloads` are deployed first, one at a time. Flags apply
+/// only to the gateway.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom deploy greeter
@@ -98,46 +102,95 @@ pub struct Deploy {
 impl Deploy {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        let limit = |(key, value): (String, String)| {
+        let workloads = self.build()?;
+        let mode = PromptMode::detect(self.yes);
+        let base = Manifest {
+            require_labels: self.require_label.into_iter().collect(),
+            canary: self.canary,
+            ..Manifest::default()
+        };
+        for workload in &workloads {
+            let spec = workload.spec()?;
+            if spec.is_gateway() {
+                ensure!(
+                    base.canary.is_none() && base.require_labels.is_empty(),
+                    "{} is a gateway, and runs on every node: omit --canary and --require-label",
+                    workload.name
+                );
+                check_level(&client, "a gateway", features::GATEWAYS).context(NOT_DEPLOYED)?;
+            }
+        }
+        for workload in &workloads {
+            label_notice::announce(&client, &workload.name, &base.require_labels, mode)?;
+            guard_access(&client, &workload.name, &workload.component, workload.spec()?, mode)?;
+        }
+        let mut done = Vec::new();
+        for workload in &workloads {
+            let response = workload.deploy(&client, base.clone()).inspect_err(|_| {
+                if workloads.len() > 1 {
+                    output::print_stderr(describe_interruption(&done, &workloads[done.len()..]));
+                }
+            })?;
+            // The JSON output includes the differences.
+            if !global.output().is_json() {
+                global.output().print(&response.json, || {
+                    format_result(&response.value) + &workload.format_urls(&client)
+                })?;
+                differences::print(&response.value);
+            }
+            done.push(response);
+        }
+        if let (true, Some(mut last), Some(workload)) =
+            (global.output().is_json(), done.pop(), workloads.last())
+        {
+            if workload.spec()?.is_gateway() {
+                last.json["urls"] = workload.urls(&client).into();
+                last.json["workloads"] = done.into_iter().map(|response| response.json).collect();
+            }
+            global.output().print(&last.json, String::new)?;
+        }
+        Ok(())
+    }
+
+    /// Builds everything that the command deploys, and returns the workloads in order.
+    fn build(&self) -> anyhow::Result<Vec<BuiltWorkload>> {
+        let limit = |(key, value): &(String, String)| {
             let number: u64 = value.parse().with_context(|| format!("--limit {key}={value}"))?;
-            Ok((key, number))
+            Ok((key.clone(), number))
         };
         let flags = DeployOptions {
             allow_missing_imports: self.allow_missing_imports,
-            config: self.config.into_iter().collect(),
-            limits: self.limit.into_iter().map(limit).collect::<anyhow::Result<_>>()?,
-            ..self.options
+            config: self.config.iter().cloned().collect(),
+            limits: self.limit.iter().map(limit).collect::<anyhow::Result<_>>()?,
+            ..self.options.clone()
         };
         let policy = if self.no_build { BuildPolicy::Never } else { BuildPolicy::IfNeeded };
-        let mut shard_function = self.shard_function;
+        let mut shard_function = self.shard_function.clone();
+        let mut workloads = Vec::new();
         let (name, component, options) = if self.file.is_dir() {
-            let project = Project::open_as(&self.file, ProjectKind::Workload)?;
-            let component = project_component(&self.file, &project, policy).context(NOT_DEPLOYED)?;
-            shard_function = shard_function.or_else(|| project.shard_function_path(&self.file));
-            (self.name.unwrap_or(project.name), component, project.deploy.merge(flags)?)
+            let mut listed = Project::open_as(&self.file, ProjectKind::Workload)?.with_listed(&self.file)?;
+            let (directory, project) = listed.pop().context("there is no project")?;
+            let name = self.name.clone().unwrap_or_else(|| project.name.clone());
+            ensure!(
+                listed.is_empty() || name == project.name,
+                "--name would rename only the gateway, and {name} would replace and share the workloads of {}. \
+                 For a separate copy, change `name` in each project",
+                project.name
+            );
+            for (directory, project) in listed {
+                workloads
+                    .push(BuiltWorkload::from_project(&directory, project, policy).context(NOT_DEPLOYED)?);
+            }
+            let component = project_component(&directory, &project, policy).context(NOT_DEPLOYED)?;
+            shard_function = shard_function.or_else(|| project.shard_function_path(&directory));
+            (name, component, project.deploy.merge(flags)?)
         } else {
-            let name = self.name.map_or_else(|| name_from_file(&self.file), Ok)?;
-            (name, self.file, flags)
+            (self.name.clone().map_or_else(|| name_from_file(&self.file), Ok)?, self.file.clone(), flags)
         };
-        let uses_built_in_function = shard_function.take_if(|path| is_built_in(path)).is_some();
-        let shard_function = shard_function
-            .map(|path| resolve_component(&path, ProjectKind::ShardFunction, policy).context(NOT_DEPLOYED))
-            .transpose()?;
-        let labels = self.require_label.into_iter().collect();
-        label_notice::announce(&client, &name, &labels, PromptMode::detect(self.yes))?;
-        let response = deploy(&client, &name, &component, options, |mut manifest| {
-            guard_access(&client, &name, &component, manifest.spec.clone(), PromptMode::detect(self.yes))?;
-            manifest.uses_built_in_function = uses_built_in_function;
-            let shard_function = shard_function.map(|file| upload(&client, &file, &UploadQuery::default()));
-            manifest.spec.shard_function = shard_function.transpose()?;
-            Ok(Manifest { require_labels: labels, canary: self.canary, ..manifest })
-        })?;
-        global.output().print(&response.json, || format_result(&response.value))?;
-        // The JSON output already includes the differences.
-        if !global.output().is_json() {
-            differences::print(&response.value);
-        }
-        Ok(())
+        workloads.push(
+            BuiltWorkload::new(name, component, options, shard_function, policy).context(NOT_DEPLOYED)?,
+        );
+        Ok(workloads)
     }
 }
 
@@ -150,6 +203,8 @@ fn guard_access(
     mut spec: WorkloadSpec,
     mode: PromptMode,
 ) -> anyhow::Result<()> {
+    // The upload reports a file that cannot be read.
+    let Ok(component) = std::fs::read(component) else { return Ok(()) };
     let current = match client.read_resource(&SHOW, name) {
         Err(ClientError::Rejected { problem, .. })
             if problem.is(Code::UnknownWorkload) || problem.is(Code::Forbidden) =>
@@ -159,7 +214,7 @@ fn guard_access(
         details => details?.value.workload.spec,
     };
     // A class declares its internal methods itself. The node reports an invalid declaration.
-    if let Ok(declared) = DeclaredSettings::from_component(&std::fs::read(component)?) {
+    if let Ok(declared) = DeclaredSettings::from_component(&component) {
         declared.apply(&mut spec);
     }
     let mut changes = access_changes::describe("the deploy", name, &current, &spec);
@@ -188,26 +243,6 @@ pub(crate) fn format_result(deployment: &Deployed) -> String {
              or `shardloom rollback {name}` to cancel it"
         ),
     }
-}
-
-/// Uploads a component and switches all nodes to it. `customize` sets the manifest fields that `options` does
-/// not cover.
-pub(crate) fn deploy(
-    client: &Client,
-    name: &str,
-    component: &Path,
-    options: DeployOptions,
-    customize: impl FnOnce(Manifest) -> anyhow::Result<Manifest>,
-) -> anyhow::Result<ApiResponse<Deployed>> {
-    // Validate the options before sending anything.
-    options.clone().into_spec(Digest::default())?;
-    let query = UploadQuery { allow_missing_imports: options.allow_missing_imports };
-    let spec = options.into_spec(upload(client, component, &query)?)?;
-    let manifest = customize(Manifest { spec, ..Manifest::default() })?;
-    let wait = progress::spinner(format!("compiling and validating {name} on every node"));
-    let deploy_result = client.request(&DEPLOY, name, &(), &manifest, LONG_TIMEOUT);
-    wait.finish_and_clear();
-    Ok(deploy_result?)
 }
 
 /// Uploads a shard function or weigher, given as a file or as a project that is built if needed.

@@ -1,5 +1,6 @@
 //! Commands that deploy, configure and remove workloads.
 
+mod application;
 pub(super) mod deploy;
 pub(super) mod differences;
 mod label_notice;

@@ -1,16 +1,19 @@
 //! `shardloom dev --watch`: builds and deploys a project whenever its source changes.
 
+use std::collections::{BTreeMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use shardloom_api::Code;
+use shardloom_api::manifest::Manifest;
 
-use super::deploy::{deploy, format_result, resolve_and_upload};
+use super::application::BuiltWorkload;
+use super::deploy::format_result;
 use super::differences;
 use crate::client::{Client, ClientError};
-use crate::commands::develop::build::build;
+use crate::commands::develop::build::{BuildPolicy, assets};
 use crate::output;
-use crate::project::{Project, ProjectKind, is_built_in};
+use crate::project::{PROJECT_FILE, Project, ProjectKind};
 use crate::source::{SourceFile, files};
 
 /// Initial delay before retrying a failed deploy. An election takes about this long.
@@ -25,29 +28,30 @@ pub struct ProjectWatcher {
     built: Option<SourceFingerprint>,
     /// Set if deploying the last build failed with a transient error.
     retry: Option<DeployRetry>,
+    /// The workloads that are built but not yet deployed, in order.
+    pending: VecDeque<BuiltWorkload>,
+    /// The last deploy of each workload, with the modification times of its components.
+    deployed: BTreeMap<String, (BuiltWorkload, ComponentTimes)>,
 }
+
+type ComponentTimes = [Option<SystemTime>; 2];
 
 /// A failed deploy that will be retried.
 #[derive(Debug, PartialEq, Eq)]
 struct DeployRetry {
     retry_at: Instant,
     pause: Duration,
-    component: PathBuf,
+
     /// The last error printed, used to suppress repeats.
     last_error: String,
 }
 
 impl DeployRetry {
     /// Schedules a retry, doubling the delay of `previous_retry`.
-    fn schedule(
-        previous_retry: Option<&DeployRetry>,
-        now: Instant,
-        component: &Path,
-        message: String,
-    ) -> DeployRetry {
+    fn schedule(previous_retry: Option<&DeployRetry>, now: Instant, message: String) -> DeployRetry {
         let pause =
             previous_retry.map_or(BACKOFF_MIN, |previous_retry| (previous_retry.pause * 2).min(BACKOFF_MAX));
-        DeployRetry { retry_at: now + pause, pause, component: component.to_owned(), last_error: message }
+        DeployRetry { retry_at: now + pause, pause, last_error: message }
     }
 }
 
@@ -63,7 +67,13 @@ impl ProjectWatcher {
     /// Creates a watcher. Fails if `directory` is not a workload project.
     pub fn new(directory: PathBuf) -> anyhow::Result<ProjectWatcher> {
         Project::open_as(&directory, ProjectKind::Workload)?;
-        Ok(ProjectWatcher { directory, built: None, retry: None })
+        Ok(ProjectWatcher {
+            directory,
+            built: None,
+            retry: None,
+            pending: VecDeque::new(),
+            deployed: BTreeMap::new(),
+        })
     }
 
     /// Builds and deploys the source if it has changed, and prints the result. If the build fails or the
@@ -75,44 +85,54 @@ impl ProjectWatcher {
             self.built = Some(now);
             self.retry = None;
             match self.build() {
-                Ok(component) => self.deploy(client, &component, None),
+                Ok(workloads) => {
+                    self.pending = workloads;
+                    self.deploy(client, None);
+                }
                 Err(error) => self.print_error(&format!("{error:#}")),
             }
         } else if let Some(retry) = self.retry.take_if(|retry| retry.retry_at <= Instant::now()) {
-            self.deploy(client, &retry.component, Some(&retry));
+            self.deploy(client, Some(&retry));
         }
     }
 
-    fn build(&self) -> anyhow::Result<PathBuf> {
-        build(&self.directory, &Project::open_as(&self.directory, ProjectKind::Workload)?)
+    fn build(&self) -> anyhow::Result<VecDeque<BuiltWorkload>> {
+        let projects =
+            Project::open_as(&self.directory, ProjectKind::Workload)?.with_listed(&self.directory)?;
+        // Saving a single project always rebuilds it, because it may depend on files that are not tracked.
+        let policy = if projects.len() == 1 { BuildPolicy::Always } else { BuildPolicy::UnlessCurrent };
+        let build =
+            |(directory, project): (PathBuf, _)| BuiltWorkload::from_project(&directory, project, policy);
+        projects.into_iter().map(build).collect()
     }
 
-    fn deploy(&mut self, client: &Client, component: &Path, previous_retry: Option<&DeployRetry>) {
-        let Err(error) = self.try_deploy(client, component) else { return };
+    fn deploy(&mut self, client: &Client, previous_retry: Option<&DeployRetry>) {
+        let Err(error) = self.try_deploy(client) else { return };
         let message = format!("{error:#}");
         let is_new_error = previous_retry.is_none_or(|previous_retry| previous_retry.last_error != message);
         if is_transient(&error) {
             if is_new_error {
                 self.print_error(&format!("{message}; retrying until the deploy succeeds"));
             }
-            self.retry = Some(DeployRetry::schedule(previous_retry, Instant::now(), component, message));
+            self.retry = Some(DeployRetry::schedule(previous_retry, Instant::now(), message));
         } else if is_new_error {
             self.print_error(&message);
         }
     }
 
-    fn try_deploy(&self, client: &Client, component: &Path) -> anyhow::Result<()> {
-        let project = Project::open(&self.directory)?;
-        let mut shard_function = project.shard_function_path(&self.directory);
-        let deployment = deploy(client, &project.name, component, project.deploy, |mut manifest| {
-            manifest.uses_built_in_function = shard_function.take_if(|path| is_built_in(path)).is_some();
-            let upload = |path: PathBuf| resolve_and_upload(client, &path, ProjectKind::ShardFunction);
-            manifest.spec.shard_function = shard_function.map(upload).transpose()?;
-            Ok(manifest)
-        })?
-        .value;
-        output::print_stdout(format_result(&deployment));
-        differences::print(&deployment);
+    /// Deploys the pending workloads that have changed.
+    fn try_deploy(&mut self, client: &Client) -> anyhow::Result<()> {
+        while let Some(workload) = self.pending.front() {
+            let files = [Some(&*workload.component), workload.shard_function_file()];
+            let record = (workload.clone(), files.map(|file| file?.metadata().ok()?.modified().ok()));
+            if self.deployed.get(&workload.name) != Some(&record) {
+                let deployment = workload.deploy(client, Manifest::default())?.value;
+                output::print_stdout(format_result(&deployment) + &workload.format_urls(client));
+                differences::print(&deployment);
+                self.deployed.insert(workload.name.clone(), record);
+            }
+            self.pending.pop_front();
+        }
         Ok(())
     }
 
@@ -132,15 +152,32 @@ fn is_transient(error: &anyhow::Error) -> bool {
     }
 }
 
-/// Fingerprints the source and the project's shard function. Files that change concurrently are picked up by
-/// the next poll.
-fn fingerprint(directory: &Path) -> SourceFingerprint {
+/// Returns the source of a project and of its shard function, and a gateway's files unless they are generated.
+fn watched_files(directory: &Path) -> Vec<SourceFile> {
     let mut watched = files(directory);
-    if let Some(path) = Project::open(directory).ok().and_then(|it| it.shard_function_path(directory)) {
+    let Ok(project) = Project::open(directory) else { return watched };
+    if let Some(path) = project.shard_function_path(directory) {
         match path.metadata() {
             Ok(metadata) if metadata.is_file() => watched.push(SourceFile { path, metadata }),
             _ => watched.extend(files(&path)),
         }
+    }
+    if let Some(root) = project.gateway.assets.map(|path| directory.join(path)) {
+        let manifest = directory.join(PROJECT_FILE);
+        watched.retain(|file| !file.path.starts_with(&root) || file.path == manifest);
+        if project.gateway.build.is_none() {
+            watched.extend(assets::list(&root).unwrap_or_default());
+        }
+    }
+    watched
+}
+
+/// Fingerprints a project and those that it lists. Files that change concurrently are picked up by the next
+/// poll.
+fn fingerprint(directory: &Path) -> SourceFingerprint {
+    let mut watched = watched_files(directory);
+    for listed in Project::open(directory).into_iter().flat_map(|project| project.gateway.workloads) {
+        watched.extend(watched_files(&directory.join(listed)));
     }
     let mut fingerprint = SourceFingerprint::default();
     for file in watched {
@@ -200,10 +237,10 @@ mod tests {
     #[test]
     fn retry_backs_off() {
         let now = Instant::now();
-        let mut retry = DeployRetry::schedule(None, now, Path::new("g.wasm"), "why".into());
+        let mut retry = DeployRetry::schedule(None, now, "why".into());
         assert_eq!(retry.retry_at, now + BACKOFF_MIN);
         for _ in 0..10 {
-            let next = DeployRetry::schedule(Some(&retry), now, Path::new("g.wasm"), "why".into());
+            let next = DeployRetry::schedule(Some(&retry), now, "why".into());
             assert!(next.pause > retry.pause || next.pause == BACKOFF_MAX);
             retry = next;
         }
@@ -251,7 +288,14 @@ mod tests {
 
         let mut watch = ProjectWatcher::new(directory.path().to_owned()).unwrap();
         watch.built = Some(fingerprint(directory.path()));
-        watch.deploy(&client, &component, None);
+        watch.pending.extend(BuiltWorkload::new(
+            "g".into(),
+            component,
+            Default::default(),
+            None,
+            BuildPolicy::Never,
+        ));
+        watch.deploy(&client, None);
         let retry = watch.retry.as_mut().expect("the deploy must be retried");
         assert!(retry.last_error.contains("nobody leads"), "{}", retry.last_error);
         // Skip the backoff.

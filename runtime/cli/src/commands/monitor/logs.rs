@@ -219,12 +219,12 @@ fn format_line(line: &str, recent: &mut RecentLines) -> String {
         if line.context.is_empty() { String::new() } else { format!("{}: ", escape_line(&line.context)) };
     let (first, rest) = line.message.split_once('\n').unwrap_or((&line.message, ""));
     let details = line.failure.as_ref().map(format_failure).unwrap_or_default();
+    let shard = if line.gateway { String::new() } else { format!("/{}", line.shard) };
     format!(
-        "{} {} {}/{} {:5} {context}{}{dropped_suffix}",
+        "{} {} {}{shard} {:5} {context}{}{dropped_suffix}",
         format_utc(line.at_ms),
         line.node,
         line.workload,
-        line.shard,
         line.level,
         indent_continuation_lines(&format!("{first}{details}\n{rest}"))
     )

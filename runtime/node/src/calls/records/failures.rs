@@ -42,7 +42,8 @@ struct LineRate {
 #[derive(Debug)]
 pub struct FailureReport {
     pub workload: String,
-    pub shard: ShardId,
+    /// `None` for a gateway.
+    pub shard: Option<ShardId>,
     pub failure: Failure,
     pub reason: String,
     /// The guest's last output and its backtrace.
@@ -95,7 +96,17 @@ impl FailureLog {
         let Failure { id, cause, outcome, key, method, tries, given_up, .. } = failure;
         let cause = if *cause == CallCause::Client { "call" } else { cause.name() };
         tracing::warn!(
-            workload, %shard, id, cause, outcome, key, method, tries, given_up, reason, evidence = diagnostics,
+            workload,
+            shard = shard.map(tracing::field::display),
+            id,
+            cause,
+            outcome,
+            key,
+            method,
+            tries,
+            given_up,
+            reason,
+            evidence = diagnostics,
             "call failed"
         );
         let context = match Code::from_name(outcome) {
@@ -108,7 +119,8 @@ impl FailureLog {
             at_ms,
             node: String::new(),
             workload: workload.clone(),
-            shard: shard.0,
+            shard: shard.map_or(0, |shard| shard.0),
+            gateway: shard.is_none(),
             level: "error".to_owned(),
             context: context.to_owned(),
             message: format!("{cause} {id}: {reason}\n{diagnostics}").trim_end().to_owned(),
@@ -141,7 +153,7 @@ impl FailureLog {
         if is_cluster_fault && matches!(call.kind, CallKind::Call | CallKind::Send) {
             self.record(&FailureReport {
                 workload: workload.to_owned(),
-                shard,
+                shard: Some(shard),
                 failure: request_failure(&call.request, problem.code.name()),
                 reason: problem.detail.clone(),
                 diagnostics: String::new(),

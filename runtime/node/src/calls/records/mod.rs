@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_api::calendar::now_unix_ms;
+use shardloom_host::SpanSink;
 use shardloom_objects::timers::is_internal;
 use shardloom_protocol::call::{GuestRequest, ReplySource};
 
@@ -57,6 +58,12 @@ impl CallRecords {
             traces: Traces::default(),
             erased: ErasedKeys::default(),
         }
+    }
+
+    /// Returns the sink for guests' spans.
+    pub fn span_sink(self: &Arc<Self>) -> SpanSink {
+        let records = Arc::clone(self);
+        SpanSink::new(move |span| records.traces.record_guest_span(span))
     }
 
     /// Drops this node's failure lines and recent calls of an erased object.
@@ -124,6 +131,17 @@ impl CallRecorder {
             workload: Arc::clone(workload),
             info,
             trace,
+            erased: None,
+        }
+    }
+
+    /// Creates the recorder of a gateway's request, which has no key and no phases.
+    pub fn for_gateway(records: &Arc<CallRecords>, workload: &Arc<Workload>) -> CallRecorder {
+        CallRecorder {
+            records: Arc::clone(records),
+            workload: Arc::clone(workload),
+            info: None,
+            trace: None,
             erased: None,
         }
     }

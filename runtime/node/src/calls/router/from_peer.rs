@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use shardloom_control::features;
 use shardloom_protocol::call::{Call, CallReply};
+use shardloom_protocol::credentials::Credentials;
 use shardloom_sharding::route::HopState;
 use tokio::time::Instant;
 
@@ -44,6 +45,11 @@ impl CallRouter {
         if matches!(identity, Identity::PreAuthorized(_)) && view.format_level >= features::OWNER_AUTH {
             // At this format level the owner must authorize clients itself. The sender has not seen the new
             // level yet, and will resend the call.
+            return moved_reply;
+        }
+        if matches!(&identity, Identity::Client(Credentials::Gateway(caller)) if view.applied < caller.activation)
+        {
+            // This node may not know the gateway's grant yet.
             return moved_reply;
         }
         let hop_state = HopState { epoch: call.epoch, hops: call.hops };

@@ -279,6 +279,12 @@ impl CallRouter {
             }
             let view = self.view_for_workload(name).await;
             let workload = lookup_workload(&view, name)?;
+            if workload.spec.is_gateway() {
+                return Err(Problem::new(
+                    Code::BadRequest,
+                    format!("{name} is a gateway, and has no objects"),
+                ));
+            }
             if route_state.is_deleted(&view, &workload) {
                 return Err(state_deleted_problem(&workload.name));
             }

@@ -44,7 +44,7 @@ impl ShardTask {
             input.kind.trigger(&input.request),
             input.request.target(),
         );
-        let authorization = check_access(&input.identity, run, &cluster.access);
+        let authorization = check_access(&input.identity, run.with_grants(cluster), &cluster.access);
         let request = match &authorization {
             Ok(run) => with_caller_headers(&input.request, run, &cluster.access),
             Err(_) => Arc::clone(&input.request),

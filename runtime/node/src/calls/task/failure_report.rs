@@ -143,13 +143,13 @@ impl ShardTask {
         let reason = reason.replace(&log_hint(&workload.name, &id), "");
         let failure =
             Failure { id, version: Some(workload.version), key: Some(input.request.key.clone()), ..failure };
-        let (workload, shard) = (workload.name.clone(), self.shard);
+        let (workload, shard) = (workload.name.clone(), Some(self.shard));
         Some(Box::new(FailureReport { workload, shard, failure, reason, diagnostics, is_referenced }))
     }
 }
 
 /// Returns a guest's last output, and its backtrace if it trapped.
-pub(super) fn format_diagnostics(last_output: &ErrorTail, error: Option<&CallError>) -> String {
+pub(crate) fn format_diagnostics(last_output: &ErrorTail, error: Option<&CallError>) -> String {
     let stack = match error {
         Some(CallError::Trap(trap)) => filter_backtrace(&trap.backtrace),
         _ => String::new(),
@@ -158,7 +158,7 @@ pub(super) fn format_diagnostics(last_output: &ErrorTail, error: Option<&CallErr
 }
 
 /// Returns the outcome name and the message for a guest's failed reply.
-pub(super) fn describe_failure(result: &Result<GuestReply, GuestFailure>) -> (&'static str, String) {
+pub(crate) fn describe_failure(result: &Result<GuestReply, GuestFailure>) -> (&'static str, String) {
     match result {
         Ok(reply) => {
             let body = truncate_text(&String::from_utf8_lossy(&reply.body));
@@ -171,6 +171,7 @@ pub(super) fn describe_failure(result: &Result<GuestReply, GuestFailure>) -> (&'
     }
 }
 
-fn log_hint(workload: &str, id: &str) -> String {
+/// Returns the end of an error message that refers the caller to a failure's log line.
+pub(crate) fn log_hint(workload: &str, id: &str) -> String {
     format!(" (`shardloom logs {workload} --containing {id}`)")
 }

@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use crate::view::WorkloadRevision;
 
 /// How long an idle instance is retained: longer than the pauses of a workload that is in use.
-pub(super) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The reciprocal of the fraction of the limit to evict at once, so that not every new instance has to search
 /// for a victim.

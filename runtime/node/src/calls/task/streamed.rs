@@ -6,7 +6,8 @@ use std::time::Instant;
 
 use shardloom_api::logs::Failure;
 use shardloom_host::{
-    BodyStreams, CallError, CallOutput, Request, ResponseStreamError, StateView, TimeoutKind, meter_cpu,
+    BodyStreams, CallError, CallOutput, HandlerInstance, Request, ResponseStreamError, StateView,
+    TimeoutKind, meter_cpu,
 };
 use shardloom_objects::object::scope_writes;
 use shardloom_protocol::call::GuestRequest;
@@ -28,13 +29,12 @@ use crate::calls::records::load_meter::Usage;
 use crate::calls::records::version_counts::{SERVER_ERROR_STATUS_MIN, VersionCounters};
 use crate::problem::Code;
 
-/// A guest that is streaming its bodies.
-struct StreamingGuest {
-    warm: WarmInstance,
-    records: Arc<CallRecords>,
+/// Reports a streamed response that its guest aborts after the head.
+pub(crate) struct StreamMonitor {
+    pub(crate) records: Arc<CallRecords>,
     /// The report to record if the response is aborted. The reason is filled in then.
-    report: FailureReport,
-    counts: Option<Arc<VersionCounters>>,
+    pub(crate) report: FailureReport,
+    pub(crate) counts: Option<Arc<VersionCounters>>,
 }
 
 impl ShardTask {
@@ -52,12 +52,11 @@ impl ShardTask {
         let deadline = cx.call.deadline.min(started + call_duration_max(workload));
         let last_output = warm.instance.error_tail();
         warm.gate_requests(cx.handle);
-        let guest = StreamingGuest {
-            warm,
+        let monitor = StreamMonitor {
             records: Arc::clone(&self.context.records),
             report: FailureReport {
                 workload: workload.name.clone(),
-                shard: self.shard,
+                shard: Some(self.shard),
                 failure: Failure {
                     version: Some(workload.version),
                     ..request_failure(request, Code::NoResponse.name())
@@ -69,7 +68,11 @@ impl ShardTask {
             counts: self.counts.clone(),
         };
         let (head, head_receiver) = oneshot::channel();
-        let mut run = Box::pin(guest.run(to_host_request(request), streams, deadline, view, head));
+        let host_request = to_host_request(request);
+        let mut run = Box::pin(async move {
+            let mut warm = warm;
+            monitor.run(&mut warm.instance, host_request, streams, deadline, view, head).await
+        });
         let (load, name, key) = (Arc::clone(&self.load), workload.name.clone(), request.key.clone());
         let abort = CancellationToken::new();
         let aborted = abort.clone();
@@ -108,9 +111,11 @@ impl ShardTask {
     }
 }
 
-impl StreamingGuest {
-    async fn run(
-        mut self,
+impl StreamMonitor {
+    /// Runs [`HandlerInstance::stream`] to its end.
+    pub(crate) async fn run(
+        self,
+        instance: &mut HandlerInstance,
         request: Request,
         streams: BodyStreams,
         deadline: Instant,
@@ -125,11 +130,10 @@ impl StreamingGuest {
                 let _ = head.send(end);
             }
         };
-        let stream = Box::pin(self.warm.instance.stream(request, streams, deadline, view, head_sender));
+        let stream = Box::pin(instance.stream(request, streams, deadline, view, head_sender));
         let (result, ()) = tokio::join!(stream, forward_head);
-        let StreamingGuest { warm, records, mut report, counts } = self;
-        let last_output = warm.instance.error_tail();
-        drop(warm);
+        let StreamMonitor { records, mut report, counts } = self;
+        let last_output = instance.error_tail();
         let error = match &result {
             Ok(()) => return,
             // A failure before the response head is reported to the caller instead.
@@ -142,7 +146,7 @@ impl StreamingGuest {
                 None
             }
             Err(broken) => {
-                return tracing::debug!(failed.workload = report.workload, failed.shard = %report.shard, %broken, "streamed response aborted");
+                return tracing::debug!(failed.workload = report.workload, failed.shard = report.shard.map(tracing::field::display), %broken, "streamed response aborted");
             }
         };
         if let Some(Err(problem)) = error.map(|error| outcome::classify(Err(error.clone()))) {

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use prometheus_client::metrics::gauge::Gauge;
 use shardloom_host::{
     CallError, CallOutput, Clock, HandlerInstance, HttpTarget, InstanceContext, InstanceInfo, InvocationKind,
-    RecipientError, Recipients, Request, SharedLog, SpanSink, StateView, TimeoutKind, Write,
+    RecipientError, Recipients, Request, SharedLog, StateView, TimeoutKind, Write,
 };
 use shardloom_objects::erasure;
 use shardloom_protocol::call::{GuestFailure, GuestReply, GuestRequest};
@@ -37,8 +37,6 @@ pub struct WarmInstance {
     pub(super) revision: WorkloadRevision,
     /// Set if the workload may send HTTP requests.
     requests: Option<Arc<RequestGate>>,
-    /// An instance that uses more memory than this is dropped after the call.
-    memory_bytes_max: u64,
     /// Whether the instance is a resident object's own.
     is_resident: bool,
     /// Whether the guest's memory may disagree with its object's state, even if the last call is logged.
@@ -48,10 +46,10 @@ pub struct WarmInstance {
 
 /// Counts an instance in a gauge until drop.
 #[derive(Debug)]
-struct InstanceGaugeGuard(Gauge);
+pub(crate) struct InstanceGaugeGuard(Gauge);
 
 impl InstanceGaugeGuard {
-    fn new(instances: &Gauge) -> InstanceGaugeGuard {
+    pub(crate) fn new(instances: &Gauge) -> InstanceGaugeGuard {
         instances.inc();
         InstanceGaugeGuard(instances.clone())
     }
@@ -88,13 +86,6 @@ impl WarmInstance {
         if let Some(requests) = &self.requests {
             requests.close_until(handle.state.committed(), handle.state.last_write_position());
         }
-    }
-
-    /// Returns whether the instance has used most of its memory limit, and should be dropped between calls.
-    /// Garbage-collected languages rarely release memory, so a later call would otherwise hit the limit and
-    /// fail because of what earlier calls left behind.
-    pub(super) fn needs_recycling(&self) -> bool {
-        self.instance.memory_bytes() > self.memory_bytes_max
     }
 }
 
@@ -188,7 +179,7 @@ impl ShardTask {
         warm.instance.release_buffers();
         let is_reusable =
             is_written && !warm.is_outdated && !warm.instance.is_dead() && workload.reuses_instances();
-        let needs_recycling = is_reusable && warm.needs_recycling();
+        let needs_recycling = is_reusable && warm.instance.needs_recycling();
         if needs_recycling {
             self.context.metrics.instances_recycled.inc();
         }
@@ -232,9 +223,6 @@ impl ShardTask {
             .map_err(|error| outcome::instantiate_problem(&error))?;
         let metrics = &self.context.metrics;
         metrics.instances_created.inc();
-        let initial_bytes = instance.memory_bytes();
-        let headroom = limits.memory_bytes.saturating_sub(initial_bytes);
-        let memory_bytes_max = initial_bytes + headroom / 4 * 3;
         let (epoch, revision, _gauge_guard) =
             (handle.epoch, workload.revision(), InstanceGaugeGuard::new(&metrics.instances));
         Ok(WarmInstance {
@@ -242,7 +230,7 @@ impl ShardTask {
             epoch,
             revision,
             requests,
-            memory_bytes_max,
+
             is_resident,
             is_outdated: false,
             _gauge_guard,
@@ -251,16 +239,7 @@ impl ShardTask {
 
     /// Returns the clock that guests read, which also determines when their timers are due.
     pub(super) fn clock(&self) -> Clock {
-        let (time, local_clock) = (Arc::clone(&self.context.time), Clock::default());
-        // Calls wait until the cluster time is known. The local clock is the fallback for clusters in which
-        // some members run another build.
-        Clock::new(move || time.for_guests().unwrap_or_else(|| local_clock.unix_time()))
-    }
-
-    /// Returns the sink for guests' spans.
-    fn spans(&self) -> SpanSink {
-        let records = Arc::clone(&self.context.records);
-        SpanSink::new(move |span| records.traces.record_guest_span(span))
+        self.context.time.guest_clock()
     }
 
     /// Returns the check for which workloads this version may send messages to.
@@ -274,6 +253,9 @@ impl ShardTask {
                     "{name} is not allowed to send messages to {to:?}: deploy it with --grant call:{to}"
                 );
                 return Err(RecipientError::NotGranted(detail));
+            }
+            if view.workloads.get(to).is_some_and(|target| target.spec.is_gateway()) {
+                return Err(RecipientError::NotGranted(format!("{to} is a gateway, and has no objects")));
             }
             if !view.workloads.contains_key(to) {
                 return Err(RecipientError::NotDeployed(format!("workload {to:?} not found")));
@@ -300,7 +282,7 @@ impl ShardTask {
                 &workload.secrets,
             )),
             log: SharedLog::new(
-                guests.lines().sink(&workload.name, self.shard),
+                guests.lines().sink(&workload.name, Some(self.shard)),
                 &guests::limits(&spec.limits),
             ),
             outgoing: GrantedHosts::from_grants(&workload.name, spec, &context.cluster, guests.outgoing()),
@@ -312,7 +294,8 @@ impl ShardTask {
                 subscriptions: Arc::clone(&context.follow_up.subscriptions),
                 grants: spec.grants.to_vec(),
             })),
-            spans: self.spans(),
+            spans: context.records.span_sink(),
+            is_stateless: false,
         })
     }
 
@@ -345,7 +328,7 @@ impl ShardTask {
 }
 
 /// Converts a request to the host's type.
-pub(super) fn to_host_request(request: &GuestRequest) -> Request {
+pub(crate) fn to_host_request(request: &GuestRequest) -> Request {
     let mut headers = request.headers.clone();
     let trailers = trailers::take_trailers(&mut headers);
     Request {

@@ -161,6 +161,21 @@ pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &Vie
     }
 }
 
+/// Removes Shardloom's own headers.
+pub(super) fn remove_own(headers: &mut HeaderMap) {
+    let own = Vec::from_iter(headers.keys().filter(|name| name.as_str().starts_with(OWN_PREFIX)).cloned());
+    for name in own {
+        headers.remove(name);
+    }
+}
+
+/// Removes the headers with which a client would go to a shard's owner. A gateway's client cannot use them.
+pub(super) fn remove_routing(headers: &mut HeaderMap) {
+    for name in [NODE_HTTP, SHARD, EPOCH] {
+        headers.remove(name);
+    }
+}
+
 /// Adds the epoch that a response is based on.
 pub fn add_epoch(headers: &mut HeaderMap, epoch: Epoch) {
     headers.insert(EPOCH, HeaderValue::from(epoch.0));

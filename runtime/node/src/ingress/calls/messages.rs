@@ -7,7 +7,8 @@ use std::time::Duration;
 use axum::Json;
 use axum::body::Body;
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode, Uri, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use shardloom_api::endpoint::encode_segment;
 use shardloom_api::messages::{
@@ -15,6 +16,7 @@ use shardloom_api::messages::{
 };
 use shardloom_control::features;
 use shardloom_protocol::call::Executed;
+use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::messages::SentStatus;
 use tokio::time::Instant;
@@ -26,7 +28,7 @@ use crate::calls::message_ids;
 use crate::calls::request::CallKind;
 use crate::cluster::builds;
 use crate::ingress::admin_request::{AdminRequest, parse_query};
-use crate::ingress::auth::{CATCH_UP_TIMEOUT, bearer};
+use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::objects::messages::{listing, sent};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -93,15 +95,13 @@ fn check_key_matches(key_from: &KeyFrom, target: &CallTarget, headers: &HeaderMa
 }
 
 /// `GET /v1/sent/{workload}/{key}/{id}?wait_ms=MS`
-pub async fn status(State(server): State<Arc<NodeServer>>, uri: Uri, headers: HeaderMap) -> Response {
-    lookup_status(&server, &uri, &headers).await.unwrap_or_else(Problem::into_response)
+pub async fn status(State(server): State<Arc<NodeServer>>, request: Parts) -> Response {
+    lookup_status(&server, &request).await.unwrap_or_else(Problem::into_response)
 }
 
-async fn lookup_status(
-    server: &NodeServer,
-    uri: &Uri,
-    request_headers: &HeaderMap,
-) -> Result<Response, Problem> {
+async fn lookup_status(server: &NodeServer, request: &Parts) -> Result<Response, Problem> {
+    let uri = &request.uri;
+    let gateway = request.extensions.get::<Arc<GatewayCaller>>().map(Arc::as_ref);
     let path = uri.path().strip_prefix(SENT_PREFIX).unwrap_or_default();
     let parts: Vec<&str> = path.split('/').collect();
     let &[workload, key, id] = &parts[..] else {
@@ -120,9 +120,9 @@ async fn lookup_status(
     if let Some(deployed) = view.workloads.get(&workload) {
         // Only callers that could have sent the message may read its reply.
         let version = server.router.version_for(&view, deployed, &key).await?;
-        let identity = server.admission.identify(&version, bearer(request_headers)).await?;
-        caller = check_access(&identity, RunRequest::new(version, Trigger::MessageStatus, ""), &view.access)?
-            .caller();
+        let identity = super::identify(server, &version, gateway, &request.headers).await?;
+        let run = RunRequest::new(version, Trigger::MessageStatus, "").with_grants(&view);
+        caller = check_access(&identity, run, &view.access)?.caller();
     }
     // Its record may have expired after it was executed.
     let unknown = || {

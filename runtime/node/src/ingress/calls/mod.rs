@@ -2,10 +2,12 @@
 //!
 //! [`messages`] handles `/v1/send`, [`web`] handles requests to wasi:http components, and [`live`] handles
 //! queries, feeds and WebSockets. All of them forward [`headers`] and trailers by the same rules.
-//! `error_headers` and `login` cover the responses that a node sends on a workload's behalf.
+//! `error_headers` and `login` cover the responses that a node sends on a workload's behalf. `gateway` runs
+//! components that have no key, and passes their calls to these handlers.
 
 pub(crate) mod conformance;
 pub(crate) mod error_headers;
+mod gateway;
 pub(crate) mod grpc;
 pub mod headers;
 mod interrupt;
@@ -29,6 +31,7 @@ use shardloom_control::features;
 use shardloom_host::fields;
 use shardloom_protocol::call::{CALLER, Executed, GuestRequest, HttpTarget, is_preflight};
 use shardloom_protocol::credentials::Credentials;
+use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::live::PARAMS_HEADER;
 use shardloom_protocol::trailers::{append_trailers, take_trailers};
@@ -90,6 +93,8 @@ pub(crate) struct CallTarget {
     pub(super) forwarded_headers: Vec<(String, String)>,
     /// Whether the request looks like a CORS preflight, which carries no credentials.
     pub(super) is_preflight: bool,
+    /// The gateway that makes the call, if any. Such a request carries this value as an extension.
+    pub(super) gateway: Option<Arc<GatewayCaller>>,
 }
 
 impl CallTarget {
@@ -147,6 +152,7 @@ impl CallTarget {
                 (!params.is_empty()).then(|| (PARAMS_HEADER.to_owned(), params.join("&"))),
             ),
             is_preflight: false,
+            gateway: request.extensions().get().cloned(),
         })
     }
 }
@@ -294,14 +300,16 @@ pub(super) async fn admit(
     // because the owner persists nothing from a preflight.
     let (identity, trigger) = match target.is_preflight && is_preflight(&target.method, &guest_headers) {
         true => (Identity::Client(Credentials::Nothing), Trigger::Preflight),
-        false => (server.admission.identify(workload, bearer(request_headers)).await?, Trigger::Client),
+        false => {
+            (identify(server, workload, target.gateway.as_deref(), request_headers).await?, Trigger::Client)
+        }
     };
     let mut caller = None;
     // Without a lease, this node's tokens and workload versions may be stale.
     if view.lease_live || view.format_level < features::OWNER_AUTH {
         caller = check_access(
             &identity,
-            RunRequest::new(Arc::clone(workload), trigger, target.method_or_path()),
+            RunRequest::new(Arc::clone(workload), trigger, target.method_or_path()).with_grants(view),
             &view.access,
         )?
         .caller();
@@ -319,6 +327,19 @@ pub(super) async fn admit(
     guest_headers.extend(target.forwarded_headers.iter().cloned());
     guest_headers.extend(caller.map(|caller| (CALLER.to_owned(), caller)));
     Ok(AdmittedCall { headers: guest_headers, identity, permit })
+}
+
+/// Identifies the caller. A gateway's call never has another identity, whatever headers it passes on.
+async fn identify(
+    server: &NodeServer,
+    workload: &Workload,
+    gateway: Option<&GatewayCaller>,
+    headers: &HeaderMap,
+) -> Result<Identity, Problem> {
+    match gateway {
+        Some(caller) => Ok(Identity::Client(Credentials::Gateway(caller.clone()))),
+        None => server.admission.identify(workload, bearer(headers)).await,
+    }
 }
 
 /// Routes a call to its shard's owner. If the owner rejects a caller that this node admitted, it is running a

@@ -5,6 +5,7 @@ pub mod activation;
 pub mod commit;
 pub mod comparison;
 pub mod differences;
+mod gateway;
 mod history;
 pub mod labels;
 pub mod migrations;
@@ -124,6 +125,11 @@ pub async fn deploy(
 ) -> Result<DeployOutcome, Problem> {
     let deadline = Instant::now() + server.deploy_deadline();
     check_spec(name, &spec)?;
+    if spec.is_gateway() && (rollout != Rollout::All || !labels.is_empty()) {
+        let detail =
+            format!("{name} is a gateway, and runs on every node: omit --canary and --require-label");
+        return Err(Problem::new(Code::BadRequest, detail));
+    }
     if rollout != Rollout::All && !labels.is_empty() {
         let detail = "a canary cannot require labels, because they apply to the whole workload: omit \
              --require-label (`require_labels`) or --canary";
@@ -143,7 +149,7 @@ pub async fn deploy(
     let component = component.map(drop);
     let view = server.cluster.view();
     let current = view.workloads.get(name);
-    if function == FunctionChoice::Inherited {
+    if function == FunctionChoice::Inherited && !spec.is_gateway() {
         spec.shard_function = usage::current_placement(&view, name).and_then(|now| now.shard_function);
     }
     spec.history_seconds = history::resolve(server, name, &spec, rollout)?;
@@ -174,6 +180,7 @@ pub async fn deploy(
         return Ok(DeployOutcome { version, is_unchanged: true, confirmed_by, diff, notes });
     }
 
+    notes.extend(gateway::notes(&view, name, &spec));
     if let Some(current) = current {
         notes.extend(migrations::check(server, current, &spec).await?);
         notes.extend(removed_methods::warnings(server, current, &spec).await);
@@ -304,6 +311,7 @@ fn check_spec(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
         return bad_request(format!("too many grants: {} (the limit is {GRANTS_MAX})", spec.grants.len()));
     }
     admission::validate_options(name, spec).or_else(bad_request)?;
+    spec.check_gateway_options(name).or_else(bad_request)?;
     let config_bytes: usize = spec.config.iter().map(|(key, value)| key.len() + value.len()).sum();
     if config_bytes > CONFIG_BYTES_MAX {
         return bad_request(format!(
@@ -360,7 +368,7 @@ async fn check_compatibility(
         (true, None) => {
             return bad_request(format!(
                 "{name} is an HTTP component and needs a key for each request: pass --key-from path:1, \
-                 header:NAME, query:NAME, cookie:NAME or whole-path"
+                 header:NAME, query:NAME, cookie:NAME or whole-path, or --key-from none for a gateway"
             ));
         }
         (false, Some(_)) => {
@@ -380,6 +388,7 @@ async fn check_compatibility(
         return bad_request(format!("{name} is a {world}: --host {host} applies only to HTTP components"));
     }
     check_hosts(server, name, spec)?;
+    gateway::check(server, name, spec).await?;
     if imports_timers(&imports) || imports_calendar(&imports) {
         let level = if imports_calendar(&imports) { features::CALENDAR } else { features::TIMERS };
         let is_reached = builds::wait_for_level(&server.cluster, level).await;
@@ -468,7 +477,7 @@ async fn check_compatibility(
     let has_no_http = !spec.grants.iter().any(|grant| matches!(grant, Grant::Http { .. }));
     match (outgoing_http(&imports), has_no_http) {
         // Compilers of some languages import it whatever the program does.
-        (Some(import), true) => notes.push(format!(
+        (Some(import), true) if !spec.is_gateway() => notes.push(format!(
             "{name} imports `{import}` but has no HTTP grant, so its outgoing requests will be denied. Add \
              --grant http:HOST for each host that it needs to reach"
         )),

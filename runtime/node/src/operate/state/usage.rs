@@ -174,6 +174,10 @@ fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(Str
         return None;
     }
     let describe = |placement: KeyPlacement<'_>| {
+        if [before, after].iter().any(|placement| placement.key_from == Some(&KeyFrom::None)) {
+            let is_gateway = placement.key_from == Some(&KeyFrom::None);
+            return if is_gateway { "a gateway" } else { "a workload with keys" }.to_owned();
+        }
         if before.shard_function != after.shard_function {
             return match placement.shard_function {
                 Some(digest) => format!("the shard function {digest}"),

@@ -23,6 +23,7 @@ use serde_json::json;
 use shardloom_api::calendar;
 use shardloom_api::operations::OperationList;
 use shardloom_api::status::{STATUS, Status};
+use shardloom_control::level::required_by_saved;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
@@ -31,6 +32,7 @@ use super::backup::describe_partial;
 use crate::client::Client;
 use crate::global::Global;
 use crate::prompt::PromptMode;
+use crate::upload::check_level;
 use crate::{access_changes, operation_client, output};
 use full::{RestoreJob, abort};
 use past::{PastFlags, undo_hint};
@@ -195,6 +197,15 @@ impl Restore {
             let known_names: Vec<&str> = names.keys().map(String::as_str).collect();
             ensure!(!known_names.is_empty(), "the backup has no workloads");
             bail!("the backup has no workload {unknown:?}; it contains: {}", known_names.join(", "));
+        }
+        let is_restored =
+            |name| self.key.is_none() && (self.workload.is_empty() || self.workload.contains(name));
+        let levels = names
+            .iter()
+            .filter(|(name, _)| is_restored(*name))
+            .map(|(name, saved)| (required_by_saved(saved), name));
+        if let Some((level, name)) = levels.max() {
+            check_level(client, name, level).context("nothing was changed")?;
         }
         match (&self.workload[..], &self.key) {
             ([], _) => {

@@ -7,12 +7,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use anyhow::Context;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::venv;
+use super::{assets, venv};
 use crate::project::{PROJECT_FILE, Project};
 use crate::source::{SourceFile, files};
 
@@ -42,12 +43,17 @@ struct BuildRecord {
     component: String,
     /// The digest of the component's inputs. `None` during a build and after a failed one.
     made_of: Option<String>,
+    /// The inputs that the compiler reported, relative to the project.
+    #[serde(default)]
+    inputs: Vec<PathBuf>,
 }
 
 /// A build in progress.
 pub(super) struct PendingBuild<'a> {
     directory: &'a Path,
+    project: &'a Project,
     source: String,
+    started: SystemTime,
 }
 
 impl BuildStatus {
@@ -62,36 +68,64 @@ impl BuildStatus {
         let component_digest = file_digest(&component)?;
         let Some(record) = record.filter(|record| record.component == component_digest) else {
             let built_at = component.metadata().and_then(|metadata| metadata.modified()).ok();
-            let newer = sources(directory).find(|file| file.metadata.modified().ok() > built_at);
+            let newer = sources(directory, project).find(|file| file.metadata.modified().ok() > built_at);
             return Ok(BuildStatus::External(newer.map(|file| file.path)));
         };
-        let now = with_packages(directory, &source_digest(directory, project))?;
+        let now = full_digest(directory, project, &source_digest(directory, project), &record.inputs)?;
         Ok(if record.made_of.as_ref() == Some(&now) { BuildStatus::Current } else { BuildStatus::OutOfDate })
     }
 }
 
 impl PendingBuild<'_> {
     /// Marks the existing component as out of date until the build succeeds.
-    pub(super) fn new<'a>(directory: &'a Path, project: &Project) -> anyhow::Result<PendingBuild<'a>> {
+    pub(super) fn new<'a>(directory: &'a Path, project: &'a Project) -> anyhow::Result<PendingBuild<'a>> {
         let component = project.component_path(directory);
         if component.exists() {
-            write(directory, &BuildRecord { component: file_digest(&component)?, made_of: None })?;
+            write(
+                directory,
+                &BuildRecord { component: file_digest(&component)?, made_of: None, inputs: Vec::new() },
+            )?;
         }
-        Ok(PendingBuild { directory, source: source_digest(directory, project) })
+        Ok(PendingBuild {
+            directory,
+            project,
+            started: SystemTime::now(),
+            source: source_digest(directory, project),
+        })
     }
 
     /// Records the inputs of the built component.
-    pub(super) fn finish(self, component: &Path) -> anyhow::Result<()> {
-        let made_of = Some(with_packages(self.directory, &self.source)?);
-        write(self.directory, &BuildRecord { component: file_digest(component)?, made_of })
+    pub(super) fn finish(self, component: &Path, inputs: &[PathBuf]) -> anyhow::Result<()> {
+        let build_time = self.started..SystemTime::now();
+        // These files are hashed only now, so the component may lack an edit from during the build.
+        let was_edited =
+            inputs.iter().filter(|path| !LOCK_FILES.iter().any(|lock| path.ends_with(lock))).any(|path| {
+                path.metadata()
+                    .and_then(|metadata| metadata.modified())
+                    .is_ok_and(|time| build_time.contains(&time))
+            });
+        let base = self.directory.canonicalize()?;
+        let inputs = Vec::from_iter(inputs.iter().filter_map(|path| relative_path(&base, path)));
+        let made_of =
+            Some(full_digest(self.directory, self.project, &self.source, &inputs)?).filter(|_| !was_edited);
+        write(self.directory, &BuildRecord { component: file_digest(component)?, made_of, inputs })
     }
 }
 
+/// Both paths must be absolute.
+fn relative_path(base: &Path, path: &Path) -> Option<PathBuf> {
+    base.ancestors().enumerate().find_map(|(depth, ancestor)| {
+        Some(Path::new(&"../".repeat(depth)).join(path.strip_prefix(ancestor).ok()?))
+    })
+}
+
 /// Returns the component's source files. `shardloom.toml` is excluded, because most of it only affects
-/// deploys.
-fn sources(directory: &Path) -> impl Iterator<Item = SourceFile> {
-    let manifest = directory.join(PROJECT_FILE);
-    files(directory).into_iter().filter(move |file| file.path != manifest)
+/// deploys. So are a gateway's files and its listed projects.
+fn sources(directory: &Path, project: &Project) -> impl Iterator<Item = SourceFile> {
+    let parts =
+        project.gateway.workloads.iter().chain(&project.gateway.assets).map(|path| directory.join(path));
+    let excluded = Vec::from_iter(parts.chain([directory.join(PROJECT_FILE)]));
+    files(directory).into_iter().filter(move |file| !excluded.iter().any(|path| file.path.starts_with(path)))
 }
 
 /// Returns a digest of all source files and of the settings that affect the build.
@@ -100,21 +134,38 @@ fn source_digest(directory: &Path, project: &Project) -> String {
     hasher.update(format!("{} {}\n", project.language, project.deploy.key_from.is_some()));
     // Adds nothing for a workload, so that the records of earlier releases stay valid.
     hasher.update(project.kind.placement_world().unwrap_or_default());
-    let mut paths: Vec<PathBuf> = sources(directory).map(|file| file.path).collect();
+    let mut paths: Vec<PathBuf> = sources(directory, project).map(|file| file.path).collect();
     paths.sort();
+    hash_files(&mut hasher, directory, paths);
+    hex(hasher)
+}
+
+fn hash_files(hasher: &mut Sha256, directory: &Path, paths: impl IntoIterator<Item = PathBuf>) {
     for path in paths {
         let name = path.strip_prefix(directory).unwrap_or(&path);
         // Hash only the name of an unreadable or non-regular file. The compiler decides whether it matters.
         let digest = if path.is_file() { file_digest(&path).unwrap_or_default() } else { String::new() };
         hasher.update(format!("{digest} {name:?}\n"));
     }
-    hex(hasher)
 }
 
-/// Combines the source digest with the lock files and installed packages.
-fn with_packages(directory: &Path, source: &str) -> anyhow::Result<String> {
+/// Combines the source digest with the inputs that are known only after a build: reported files, a gateway's
+/// files, lock files and installed packages.
+fn full_digest(
+    directory: &Path,
+    project: &Project,
+    source: &str,
+    inputs: &[PathBuf],
+) -> anyhow::Result<String> {
     let mut hasher = Sha256::new();
     hasher.update(source);
+    hash_files(&mut hasher, directory, inputs.iter().map(|path| directory.join(path)));
+    if let Some(root) = &project.gateway.assets {
+        hasher.update(format!("{:?} {:?}\n", project.gateway.build, project.gateway.fallback));
+        // The build reports why the files cannot be listed.
+        let files = assets::list(&directory.join(root)).unwrap_or_default();
+        hash_files(&mut hasher, directory, files.into_iter().map(|file| file.path));
+    }
     for lock in LOCK_FILES.map(|lock| directory.join(lock)) {
         if lock.exists() {
             hasher.update(file_digest(&lock)?);
@@ -164,7 +215,7 @@ mod tests {
             let pending = PendingBuild::new(root, &project).unwrap();
             put("a.wasm", "built");
             put("Cargo.lock", "by the build");
-            pending.finish(&root.join("a.wasm")).unwrap();
+            pending.finish(&root.join("a.wasm"), &[]).unwrap();
             assert_eq!(status(), BuildStatus::Current);
         };
         assert_eq!(status(), BuildStatus::Missing);

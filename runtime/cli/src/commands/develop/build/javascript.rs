@@ -1,23 +1,19 @@
 //! Builds TypeScript and JavaScript projects: the SDK's script bundles the source and embeds it in QuickJS.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
+use std::process::Command;
 
 use anyhow::bail;
 
 use super::WIT;
 use super::tool::{run, succeeds, tool};
-use crate::project::ProjectKind;
+use crate::project::{PROJECT_FILE, ProjectKind};
 
 /// The directory of the SDK's build scripts.
 const SCRIPTS: &str = "node_modules/@shardloom/guest/bin";
 
-pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::Result<()> {
-    if !succeeds(tool("npm", directory).arg("--version")) {
-        bail!(
-            "npm not found; install Node.js 20.10 or later, with npm (on Debian or Ubuntu, run `apt-get \
-             install nodejs npm`; otherwise see https://nodejs.org/en/download)"
-        );
-    }
+/// Returns the files that went into the bundle. Older SDKs report none.
+pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::Result<Vec<PathBuf>> {
     let (stem, script) = match kind {
         ProjectKind::Workload => ("handler", "componentize.js"),
         ProjectKind::ShardFunction => ("shard-function", "componentize-placement.js"),
@@ -27,29 +23,52 @@ pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::
     let Some(source) = sources.iter().find(|source| directory.join(source).exists()) else {
         bail!("no {stem} found; expected {} or {}", sources[0], sources[1]);
     };
-    let isolated_command = |program| {
-        let mut command = tool(program, directory);
-        // It would add system directories to the package search path.
-        command.env_remove("NODE_PATH");
-        command
-    };
+    let root = install(directory)?;
     let script = format!("{SCRIPTS}/{script}");
-    if !directory.join(&script).exists() || lacks_sdk_packages(directory) {
-        run(isolated_command("npm").args(["install", "--no-audit", "--no-fund", "--loglevel=error"]))?;
-    }
-    let out = std::path::absolute(out)?;
-    if !directory.join(&script).exists() {
+    if !root.join(&script).exists() {
         bail!("{script} not found; package.json must depend on @shardloom/guest");
     }
+    let inputs = tempfile::NamedTempFile::new()?;
+    let mut node = isolated_tool("node", &root);
     // The script rejects packages from outside this directory.
-    let project = std::path::absolute(directory)?;
-    let mut node = isolated_command("node");
-    node.env("SHARDLOOM_PROJECT", project);
-    node.arg(script).arg(source).arg("--out").arg(out).args(["--wit", WIT]);
+    node.env("SHARDLOOM_PROJECT", &root).env("SHARDLOOM_INPUTS_FILE", inputs.path());
+    node.arg(script).arg(directory.canonicalize()?.strip_prefix(&root)?.join(source));
+    node.arg("--out").arg(std::path::absolute(out)?);
+    if root.join(WIT).exists() {
+        node.args(["--wit", WIT]);
+    }
     if let Some(world) = kind.placement_world() {
         node.args(["--world", world]);
     }
-    run(&mut node)
+    run(&mut node)?;
+    let mut inputs: Vec<PathBuf> = serde_json::from_slice(&std::fs::read(inputs)?).unwrap_or_default();
+    inputs.push(root.join("package-lock.json"));
+    Ok(inputs)
+}
+
+/// Installs the project's packages if they are missing, and returns the directory that holds them. A project
+/// without a `package.json` uses the packages of the project around it.
+pub(crate) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
+    if !succeeds(tool("npm", directory).arg("--version")) {
+        bail!(
+            "npm not found; install Node.js 20.10 or later, with npm (on Debian or Ubuntu, run `apt-get \
+             install nodejs npm`; otherwise see https://nodejs.org/en/download)"
+        );
+    }
+    let directory = directory.canonicalize()?;
+    let package = directory.ancestors().find(|parent| parent.join("package.json").exists());
+    let root = package.filter(|root| root.join(PROJECT_FILE).exists()).unwrap_or(&directory);
+    if lacks_sdk_packages(root) {
+        run(isolated_tool("npm", root).args(["install", "--no-audit", "--no-fund", "--loglevel=error"]))?;
+    }
+    Ok(root.to_owned())
+}
+
+pub(super) fn isolated_tool(program: &str, directory: &Path) -> Command {
+    let mut command = tool(program, directory);
+    // It would add system directories to the package search path.
+    command.env_remove("NODE_PATH");
+    command
 }
 
 /// Returns whether a dependency of the SDK is not installed, as after `shardloom sdk update`.

@@ -1,5 +1,6 @@
 //! `shardloom build`: compiles a project directory into a component.
 
+pub(crate) mod assets;
 mod c;
 mod fingerprint;
 mod go;
@@ -44,7 +45,10 @@ pub struct Build {
 impl Build {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let project = Project::open(&self.directory)?;
-        let component = build(&self.directory, &project)?;
+        for (directory, project) in project.clone().with_listed(&self.directory)? {
+            build(&directory, &project)?;
+        }
+        let component = project.component_path(&self.directory);
         let bytes = std::fs::read(&component).with_context(|| component.display().to_string())?;
         let inspection = inspect(&bytes)?;
         if let Some(rejection) = &inspection.rejection {
@@ -95,21 +99,34 @@ pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathB
     super::sdk::note_if_outdated(directory, project);
     let out = project.component_path(directory);
     let pending = PendingBuild::new(directory, project)?;
+    let inputs = compile_with_assets(directory, project, &out);
+    let inputs = inputs.with_context(|| format!("building {} ({})", project.name, project.language))?;
+    pending.finish(&out, &inputs)?;
+    Ok(out)
+}
+
+fn compile_with_assets(directory: &Path, project: &Project, out: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let Some(section) = assets::pack(directory, project)? else { return compile(directory, project, out) };
+    // An interrupted build must not leave a component without its files.
+    let partial = directory.join(format!(".{}.wasm", project.name));
+    let inputs = compile(directory, project, &partial)?;
+    std::fs::write(&partial, [std::fs::read(&partial)?, section].concat())?;
+    std::fs::rename(partial, out)?;
+    Ok(inputs)
+}
+
+/// Returns the input files that the compiler reports. They may be outside the project's directory.
+fn compile(directory: &Path, project: &Project, out: &Path) -> anyhow::Result<Vec<PathBuf>> {
     // Only `wasi:http` components set `key_from`.
     let (kind, is_http) = (project.kind, project.deploy.key_from.is_some());
-    let build_result = match project.language {
-        Language::Rust => rust::build(directory, &out, kind),
-        Language::Typescript | Language::Javascript => javascript::build(directory, &out, kind),
-        Language::Python => python::build(directory, &out, kind),
-        Language::Go => go::build(directory, &out, kind, is_http),
-        Language::C => c::build(directory, &out, kind, is_http),
+    let result = match project.language {
+        Language::Typescript | Language::Javascript => return javascript::build(directory, out, kind),
+        Language::Rust => rust::build(directory, out, kind),
+        Language::Python => python::build(directory, out, kind),
+        Language::Go => go::build(directory, out, kind, is_http),
+        Language::C => c::build(directory, out, kind, is_http),
     };
-    if build_result.is_err() {
-        note_line_endings(directory);
-    }
-    build_result.with_context(|| format!("building {} ({})", project.name, project.language))?;
-    pending.finish(&out)?;
-    Ok(out)
+    result.map(|()| Vec::new()).inspect_err(|_| note_line_endings(directory))
 }
 
 /// Go and Rust take a file whose lines end in carriage returns for one line, and report some other error.

@@ -12,7 +12,10 @@ use crate::project::{Project, ProjectKind};
 /// Whether a command builds a project whose component is missing or out of date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum BuildPolicy {
+    Always,
     IfNeeded,
+    /// Also replaces a component that was not built here.
+    UnlessCurrent,
     Never,
 }
 
@@ -45,7 +48,10 @@ pub(crate) fn project_component(
         return Ok(component);
     }
     match BuildStatus::check(directory, project)? {
-        BuildStatus::Current | BuildStatus::External(None) => return Ok(component),
+        _ if policy == BuildPolicy::Always => {}
+        BuildStatus::Current => return Ok(component),
+        _ if policy == BuildPolicy::UnlessCurrent => {}
+        BuildStatus::External(None) => return Ok(component),
         // A user who copies a component from another machine may not have the tools to build it.
         BuildStatus::External(Some(newer)) => {
             output::print_stderr(format!(
@@ -71,7 +77,7 @@ mod tests {
     use clap::ValueEnum;
 
     use super::*;
-    use crate::deploy_options::DeployOptions;
+
     use crate::project::{Language, PROJECT_FILE};
 
     #[test]
@@ -80,8 +86,7 @@ mod tests {
         let component = root.path().join("a.wasm");
         fs::write(&component, "built elsewhere").unwrap();
         for &kind in ProjectKind::value_variants() {
-            let project =
-                Project { name: "a".into(), kind, language: Language::C, deploy: DeployOptions::default() };
+            let project = Project::new("a", kind, Language::C);
             fs::write(root.path().join(PROJECT_FILE), toml::to_string(&project).unwrap()).unwrap();
             for &wanted in ProjectKind::value_variants() {
                 let resolve = |path: &Path| resolve_component(path, wanted, BuildPolicy::IfNeeded);

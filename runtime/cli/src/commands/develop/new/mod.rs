@@ -29,14 +29,16 @@ const TRIAL_PREFIXES: [&str; 3] = ["shardloom call ", "shardloom workflow ", "cu
 /// The project contains a working workload, shard function or weigher, its tests, and the SDK. TypeScript and
 /// JavaScript projects also contain the client library, `@shardloom/client`.
 ///
-/// Go and C have only the `handler` and `http` templates. Rust has all templates except `workflow`.
+/// Go and C have only the `handler` and `http` templates. Rust lacks `workflow`, and only TypeScript has
+/// `app`.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom new counter
+  shardloom new site --template app
   shardloom new chat --template chat
   shardloom new todos --template sql
   shardloom new orders --lang python --template workflow
-  shardloom new site --lang rust --template http
+  shardloom new api --lang rust --template http
   shardloom new by-tenant --lang python --kind shard-function
   shardloom new by-cost --lang go --kind weigher")]
 pub struct New {
@@ -69,7 +71,7 @@ impl New {
         // Most applications want object scope. Users who need multi-key transactions can remove the line.
         let state_scope = template.map(|_| StateScope::Object);
         let deploy = DeployOptions { key_from, state_scope, ..DeployOptions::default() };
-        let project = Project { name: self.name.clone(), kind: self.kind, language: self.lang, deploy };
+        let project = Project { deploy, ..Project::new(&self.name, self.kind, self.lang) };
         let files = files(&project, template)?;
         // Write to a sibling directory and rename it, so that creation is atomic.
         let staging_dir = tempfile::Builder::new()
@@ -110,7 +112,7 @@ impl New {
     }
 }
 
-/// Returns all files of a new project except its manifest. Only a workload has a template.
+/// Returns all files of a new project except the default manifest. Only a workload has a template.
 fn files(project: &Project, template: Option<Template>) -> anyhow::Result<Files> {
     let mut files = match template {
         Some(template) => template.files(project.language, &project.name),
@@ -119,7 +121,7 @@ fn files(project: &Project, template: Option<Template>) -> anyhow::Result<Files>
     let sdk_files = sdk::files(project, template == Some(Template::Http))?;
     files.insert(RECORD_FILE.into(), SdkRecord::of(&sdk_files).encode()?);
     files.extend(sdk_files);
-    let ignored = format!("*.wasm\n/target\n/node_modules\n/.venv\n__pycache__\n{PROGRAM_FILE}\n");
+    let ignored = format!("*.wasm\n/target\n/dist\n/node_modules\n/.venv\n__pycache__\n{PROGRAM_FILE}\n");
     files.insert(".gitignore".into(), ignored);
     Ok(files)
 }
@@ -132,13 +134,22 @@ fn next_steps(project: &Project, template: Option<Template>, files: &Files) -> S
             " from the {template} template.\n\
              Run it on a local cluster, or deploy it to an existing one with `{}`:\n  \
              {DEV_COMMAND} {name}{}\n\
-             Then, in another terminal:\n{}",
+             {}",
             kind.usage(name),
             dev_flags(files),
-            trial_commands(files).map(|command| format!("  {command}\n")).collect::<String>()
+            trial_steps(files)
         ),
     };
     format!("Created {language} project {name}{steps}See {name}/README.md for details.\n")
+}
+
+fn trial_steps(files: &Files) -> String {
+    let manifest = files.get(PROJECT_FILE).and_then(|text| toml::from_str::<Project>(text).ok());
+    if manifest.is_some_and(|project| project.is_gateway()) {
+        return "Then open the URL that it prints.\n".to_owned();
+    }
+    let commands = String::from_iter(trial_commands(files).map(|command| format!("  {command}\n")));
+    format!("Then, in another terminal:\n{commands}")
 }
 
 /// Returns the flags that the README adds to [`DEV_COMMAND`], with a leading space.
@@ -162,6 +173,9 @@ fn readme_commands(files: &Files) -> impl Iterator<Item = &str> {
 fn write(directory: &Path, project: &Project, files: &Files) -> anyhow::Result<()> {
     for (path, text) in files {
         write_file(&directory.join(path), text)?;
+    }
+    if files.contains_key(PROJECT_FILE) {
+        return Ok(());
     }
     let commands = match project.kind {
         ProjectKind::Workload => "`shardloom build` and `shardloom deploy`",
@@ -191,7 +205,7 @@ mod tests {
     use super::*;
 
     fn project(kind: ProjectKind, language: Language) -> Project {
-        Project { name: "greeter".into(), kind, language, deploy: DeployOptions::default() }
+        Project::new("greeter", kind, language)
     }
 
     #[test]

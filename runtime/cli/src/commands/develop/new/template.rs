@@ -23,6 +23,8 @@ pub(super) enum Template {
     Counter,
     /// A class for chat rooms, with WebSockets.
     Chat,
+    /// A web application: a page, a gateway with a login, and classes.
+    App,
     /// A class for to-do lists, with an SQLite database per key.
     Sql,
     /// A workflow with several steps.

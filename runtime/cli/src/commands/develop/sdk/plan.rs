@@ -149,6 +149,7 @@ mod tests {
             let temporary = tempfile::tempdir().unwrap();
             let directory = temporary.path();
             let project = Project {
+                gateway: Default::default(),
                 name: "a".into(),
                 kind: ProjectKind::Workload,
                 language,

@@ -404,7 +404,7 @@ impl Subscription {
 
     fn has_status_changed(&self) -> bool {
         let now = self.request.server.cluster.view().subscription_basis(&self.feed.object.workload);
-        if bearer(&self.request.headers).is_some() {
+        if bearer(&self.request.headers).is_some() || self.request.target.gateway.is_some() {
             now != self.authorization.0
         } else {
             !now.has_same_activation(&self.authorization.0)

@@ -7,6 +7,7 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
+use shardloom_protocol::gateway::GatewayCaller;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
@@ -98,6 +99,10 @@ fn check_handshake(
     let message =
         "a WebSocket handshake must be an HTTP/1.1 GET with sec-websocket-key and sec-websocket-version: 13";
     let accept = accept.ok_or_else(|| Problem::new(Code::BadRequest, message))?;
+    // A forwarded handshake has passed the check with the gateway's origins.
+    if request.extensions().get::<Arc<GatewayCaller>>().is_some() {
+        return Ok(accept);
+    }
     // Browsers let any page open a WebSocket with the visitor's cookies and read from it.
     match headers.get(header::ORIGIN).map(|origin| origin.to_str().unwrap_or_default()) {
         Some(origin) if !is_origin_allowed(server, version, request, origin) => Err(Problem::new(
@@ -108,7 +113,12 @@ fn check_handshake(
     }
 }
 
-fn is_origin_allowed(server: &NodeServer, version: &Workload, request: &Request, origin: &str) -> bool {
+pub(crate) fn is_origin_allowed(
+    server: &NodeServer,
+    version: &Workload,
+    request: &Request,
+    origin: &str,
+) -> bool {
     let (proxies, node_origins) =
         server.http.get().map(|http| (&http.trusted_proxies[..], &http.origins[..])).unwrap_or_default();
     let workload_origins = version.spec.origins.iter();

@@ -72,6 +72,7 @@ fn extract(
     headers: &HeaderMap,
 ) -> Result<Option<String>, Problem> {
     match key_from {
+        KeyFrom::None => Ok(Some(String::new())),
         KeyFrom::WholePath => Ok(Some(percent_decode(path, "the path")?)),
         KeyFrom::Path(segment) => {
             let index = usize::from(*segment).saturating_sub(1);

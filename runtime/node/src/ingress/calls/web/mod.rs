@@ -6,7 +6,7 @@ pub(crate) mod stream;
 
 use std::sync::Arc;
 
-use axum::body::HttpBody as _;
+use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
 use axum::http::uri::Authority;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version, header};
@@ -18,8 +18,9 @@ use tokio::time::Instant;
 
 use super::live::subscription::StoredRequest;
 use super::live::{feed, upgrade};
-use super::{CallTarget, check_key, conformance, percent_decode, respond};
+use super::{CallTarget, check_key, conformance, gateway, percent_decode, respond};
 use crate::calls::lookup::not_deployed;
+use crate::calls::outcome::CallResponse;
 use crate::calls::request::CallKind;
 use crate::ingress::calls;
 use crate::ingress::forwarded::ForwardingInfo;
@@ -45,6 +46,9 @@ pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) 
         Ok(version) => version,
         Err(problem) => return respond(&server, &target.workload, Err(problem), None, started),
     };
+    if version.spec.is_gateway() {
+        return gateway::serve(server, view, version, target, request, started).await;
+    }
     let session = session::strip_key(&target, request.headers_mut());
     let mut response = match upgrade::is_requested(request.headers()) {
         true => Box::pin(upgrade::open(server, target, request, started)).await,
@@ -90,6 +94,20 @@ async fn relay(
         stored_request.is_counted = reply.is_some();
         return Box::pin(feed::open(stored_request, &headers, started)).await;
     }
+    component_response(&server, &workload, result, body, head, started)
+}
+
+/// Builds the response from a component's answer, and from its `body` if that is streamed. `head` says whether
+/// the request's method was `HEAD`.
+pub(super) fn component_response(
+    server: &NodeServer,
+    workload: &str,
+    result: Result<CallResponse, Problem>,
+    body: Option<Body>,
+    head: bool,
+    started: Instant,
+) -> Response {
+    let reply = result.as_ref().ok().and_then(|answer| answer.result.as_ref().ok());
     let is_streamed = body.is_some();
     // The length of a buffered body is computed instead.
     let uses_component_length = |status: u16| head || is_streamed || status == StatusCode::NOT_MODIFIED;
@@ -100,7 +118,7 @@ async fn relay(
     let length =
         reply.filter(|reply| uses_component_length(reply.status)).and(reply_header(&header::CONTENT_LENGTH));
     let trailer = reply_header(&header::TRAILER).filter(|_| is_streamed);
-    let mut response = respond(&server, &workload, result, None, started);
+    let mut response = respond(server, workload, result, None, started);
     if let Some(body) = body {
         *response.body_mut() = body;
     }
@@ -192,7 +210,8 @@ fn parse_target(server: &NodeServer, view: &View, request: &Request) -> Result<C
     let http = HttpTarget { tls, authority: host, path_and_query };
     let key_from = workload.spec.http.as_ref().map(|http| http.key_from.clone());
     let method = request.method().as_str().to_owned();
-    let is_preflight = is_preflight(request);
+    let gateway = request.extensions().get().cloned();
+    let is_preflight = is_preflight(request) && gateway.is_none();
     let kind = CallKind::Call;
     Ok(CallTarget {
         workload: name,
@@ -203,6 +222,7 @@ fn parse_target(server: &NodeServer, view: &View, request: &Request) -> Result<C
         kind,
         forwarded_headers,
         is_preflight,
+        gateway,
     })
 }
 

@@ -30,11 +30,11 @@ use crate::view::{View, Workload};
 
 /// Bytes that a streamed call counts against the in-flight limit: the amount of both bodies that a connection
 /// and a guest buffer at once.
-const RESERVED_BYTES: u64 = 512 << 10;
+pub(crate) const RESERVED_BYTES: u64 = 512 << 10;
 
 /// Maximum number of response chunks, of about 64 KiB each, queued for the caller. A guest that gets further
 /// ahead waits.
-const CHUNKS_MAX: usize = 2;
+pub(crate) const CHUNKS_MAX: usize = 2;
 
 /// Executes a request. Returns the answer, and the response body if the guest streams it. Errors occur before
 /// the response head.
@@ -97,7 +97,7 @@ pub(crate) async fn execute(
 }
 
 /// Streams the request body. Fails if it stalls while the guest is waiting for it.
-fn request_body(body: Body, idle_max: Duration) -> IncomingBody {
+pub(crate) fn request_body(body: Body, idle_max: Duration) -> IncomingBody {
     let frames = stream::try_unfold(body, move |mut body| async move {
         match timeout(idle_max, body.frame()).await {
             Ok(None) => Ok(None),
@@ -111,7 +111,7 @@ fn request_body(body: Body, idle_max: Duration) -> IncomingBody {
 
 /// Streams the guest's response body. Dropping it stops the guest. An unfinished body ends with
 /// `unfinished_trailers`, or else with an error.
-fn response_body(
+pub(crate) fn response_body(
     part_receiver: mpsc::Receiver<BodyPart>,
     reservation: InFlightPermit,
     permit: Option<KeyPermit>,

@@ -1,0 +1,150 @@
+//! Requests to gateways. A file answers first, then the handler, then the fallback file.
+//!
+//! `run` executes the handler on this node, at most once. `egress` takes its outgoing requests, and `inner`
+//! passes those for objects, and forwarded sockets and feeds, to the handlers of the client API.
+
+mod egress;
+mod inner;
+mod run;
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::Request;
+use axum::http::{Method, StatusCode, header};
+use axum::response::Response;
+use futures::future::BoxFuture;
+use shardloom_protocol::call::Executed;
+use tokio::time::Instant;
+
+use super::live::{feed, upgrade};
+use super::web::component_response;
+use super::{CallTarget, admit, conformance, headers, record_metrics, respond};
+use crate::ingress::auth::CATCH_UP_TIMEOUT;
+use crate::ingress::hosts::normalize_host;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+use crate::view::{View, Workload};
+
+/// Handles a request. The future is boxed, because a forward leads back to the caller of this function.
+pub(super) fn serve(
+    server: Arc<NodeServer>,
+    view: Arc<View>,
+    version: Arc<Workload>,
+    target: CallTarget,
+    request: Request,
+    started: Instant,
+) -> BoxFuture<'static, Response> {
+    Box::pin(async move {
+        let result = handle(&server, view, &version, target, request, started).await;
+        let mut response =
+            result.unwrap_or_else(|problem| respond(&server, &version.name, Err(problem), None, started));
+        headers::remove_routing(response.headers_mut());
+        response
+    })
+}
+
+async fn handle(
+    server: &Arc<NodeServer>,
+    view: Arc<View>,
+    version: &Arc<Workload>,
+    target: CallTarget,
+    request: Request,
+    started: Instant,
+) -> Result<Response, Problem> {
+    let lease_wait = CATCH_UP_TIMEOUT.min(super::timeout(&server.timings, version, request.headers())?);
+    let view = require_lease(server, view, version, started + lease_wait).await?;
+    let mut guest_headers = admit(server, &view, version, &target, request.headers()).await?.headers;
+    drop(view);
+    check_host(version, &target)?;
+    check_origin(server, version, &request)?;
+
+    let (head, body) = request.into_parts();
+    let is_socket = upgrade::is_requested(&head.headers);
+    let subscribes = head.method == Method::GET && (is_socket || feed::is_requested(&head.headers));
+    let is_head = head.method == Method::HEAD;
+    let gateway = server.gateways.get(version);
+    let files = match is_head || (head.method == Method::GET && !subscribes) {
+        true => Some(server.gateways.files(&gateway).await?),
+        false => None,
+    };
+    let send_file = |mut response| {
+        server.metrics.workloads.observe_call(&version.name, "ok", started.elapsed());
+        conformance::strip_body(&mut response, false);
+        Ok(response)
+    };
+    if let Some(response) = files.and_then(|files| files.serve(target.method_or_path(), &head.headers)) {
+        return send_file(response);
+    }
+
+    if is_socket {
+        guest_headers.push((header::UPGRADE.to_string(), "websocket".to_owned()));
+    }
+    let (answer, body) =
+        Box::pin(run::execute(server, version, &gateway, target, guest_headers, &head.headers, body)).await?;
+    if let Ok(reply) = &answer.result {
+        if let Some(forward) = inner::Forward::from_reply(version, reply)? {
+            drop(body);
+            if !subscribes {
+                let message = "this path serves only WebSockets and feeds (`accept: text/event-stream`)";
+                return Err(Problem::new(Code::BadRequest, message).executed(Executed::Unknown));
+            }
+            record_metrics(server, &version.name, &Ok(answer), started);
+            return Ok(forward.open(Arc::clone(server), Request::from_parts(head, Body::empty())).await);
+        }
+        if reply.status == StatusCode::NOT_FOUND
+            && let Some(response) = files.and_then(|files| files.fallback(&head.headers))
+        {
+            return send_file(response);
+        }
+    }
+    Ok(component_response(server, &version.name, Ok(answer), body, is_head, started))
+}
+
+/// Returns a view with a live lease. Without one, this version or the caller's token may have been withdrawn,
+/// and no owner checks them later.
+async fn require_lease(
+    server: &NodeServer,
+    view: Arc<View>,
+    version: &Workload,
+    deadline: Instant,
+) -> Result<Arc<View>, Problem> {
+    if view.lease_live {
+        return Ok(view);
+    }
+    let view = server.cluster.view_when(|view| view.lease_live, deadline).await;
+    if view.lease_live
+        && view.workloads.get(&version.name).is_some_and(|now| now.revision() == version.revision())
+    {
+        return Ok(view);
+    }
+    Err(Problem::new(Code::NoLeader, "this node has no lease: retry, or use another node"))
+}
+
+/// Keeps a gateway with hostnames off `/w/`, where its cookies would be shared with other workloads.
+fn check_host(version: &Workload, target: &CallTarget) -> Result<(), Problem> {
+    let hosts = Vec::from_iter(version.spec.hosts.iter().map(|host| host.as_str()));
+    let requested = target.http.as_ref().and_then(|http| normalize_host(&http.authority));
+    if hosts.is_empty() || requested.is_some_and(|host| hosts.contains(&host.as_str())) {
+        return Ok(());
+    }
+    let message =
+        format!("the gateway {} is served only on its hostnames: {}", version.name, hosts.join(", "));
+    Err(Problem::new(Code::UnknownRoute, message))
+}
+
+/// Rejects forms and sockets from other sites, which browsers send with the visitor's cookies.
+fn check_origin(server: &NodeServer, version: &Workload, request: &Request) -> Result<(), Problem> {
+    let headers = request.headers();
+    let Some(origin) = headers.get(header::ORIGIN) else { return Ok(()) };
+    let is_allowed = (request.method().is_safe() && !upgrade::is_requested(headers))
+        // Under `referrer-policy: no-referrer`, a page's own forms have the origin `null`.
+        || headers.get("sec-fetch-site").is_some_and(|site| site == "same-origin")
+        || upgrade::is_origin_allowed(server, version, request, origin.to_str().unwrap_or_default());
+    if is_allowed {
+        return Ok(());
+    }
+    let message =
+        format!("the origin {origin:?} may not send this request: deploy {} with --origin", version.name);
+    Err(Problem::new(Code::Forbidden, message))
+}

@@ -1,0 +1,59 @@
+//! The checks of a deploy that concern gateways.
+
+use shardloom_control::features;
+use shardloom_host::site::Site;
+use shardloom_protocol::admission::AuthMode;
+use shardloom_protocol::workload::WorkloadSpec;
+
+use crate::cluster::builds;
+use crate::problem::{Code, Problem};
+use crate::server::NodeServer;
+use crate::view::View;
+
+/// Checks the format level and the component's files.
+pub(super) async fn check(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
+    if spec.http.is_none() {
+        return Ok(());
+    }
+    if spec.is_gateway() {
+        let is_reached = builds::wait_for_level(&server.cluster, features::GATEWAYS).await;
+        is_reached.map_err(|error| {
+            Problem::new(Code::Refused, format!("cannot deploy the gateway {name}: {error}"))
+        })?;
+    }
+    let bad_request = |detail: String| Problem::new(Code::BadRequest, detail);
+    let component =
+        server.guests.bytes(&spec.component).await.map_err(|error| bad_request(error.to_string()))?;
+    match Site::from_component(&component).map_err(|error| bad_request(error.to_string()))? {
+        Some(_) if !spec.is_gateway() => {
+            Err(bad_request(format!("{name} has files, which only a gateway serves: pass --key-from none")))
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Returns warnings about each pair of a gateway and a granted workload that this deploy is part of.
+pub(super) fn notes(view: &View, name: &str, spec: &WorkloadSpec) -> Vec<String> {
+    let targets = spec
+        .invoked_workloads()
+        .map(|target| (name, target, view.workloads.get(target).map(|workload| &workload.spec)));
+    let invokers = view.invokers.get(name).into_iter().flat_map(|invokers| invokers.iter());
+    let pairs = targets.chain(invokers.map(|gateway| (gateway.as_str(), name, Some(spec))));
+    let note = |(gateway, target, target_spec): (&str, &str, Option<&WorkloadSpec>)| {
+        let obstacle = match target_spec {
+            None => "is not deployed",
+            Some(spec) if spec.is_gateway() => "is a gateway",
+            Some(spec) => match spec.callers {
+                AuthMode::Token => return None,
+                AuthMode::Jwt { .. } => "requires a JWT",
+                AuthMode::Open => {
+                    return Some(format!(
+                        "clients can bypass the gateway {gateway}, because {target} has `--callers open`"
+                    ));
+                }
+            },
+        };
+        Some(format!("the gateway {gateway} cannot call {target}, which {obstacle}"))
+    };
+    pairs.filter_map(note).collect()
+}

@@ -1,0 +1,92 @@
+//! Deploys and restores of applications, including mistaken ones.
+
+use std::fs;
+
+use anyhow::Result;
+use serde_json::Value;
+use shardloom_harness::cluster::Cluster;
+use shardloom_harness::{ClusterOptions, artefacts};
+
+use super::{add, assert_fails, deploy_gateway, with_gateway};
+
+/// Writes the projects `live`, `counter` and `site`, and deploys them with one command.
+fn deploy_application(cluster: &Cluster, counter_options: &str, flags: &[&str]) -> Result<String> {
+    let root = cluster.directory().join("my app");
+    for (directory, name, guest, options) in [
+        ("", "site", "gateway", "key_from = 'none'\n[gateway]\nworkloads = ['live', 'counter']"),
+        ("live", "live", "live", "callers = 'token'\nstate_scope = 'object'\ntimeout = '20s'"),
+        ("counter", "counter", "counter", counter_options),
+    ] {
+        let directory = root.join(directory);
+        fs::create_dir_all(&directory)?;
+        fs::write(
+            directory.join("shardloom.toml"),
+            format!("name = '{name}'\nlanguage = 'rust'\n[deploy]\n{options}"),
+        )?;
+        fs::copy(artefacts::guest(guest)?, directory.join(format!("{name}.wasm")))?;
+    }
+    cluster.cli(&[&["deploy", &root.display().to_string(), "--no-build"], flags].concat())
+}
+
+fn versions(cluster: &Cluster) -> Result<Vec<String>> {
+    let workloads: Vec<Value> = cluster.admin(0, "GET", "/v1/workloads").send()?.json()?;
+    Ok(workloads
+        .iter()
+        .map(|workload| format!("{} {}", workload["name"].as_str().unwrap(), workload["version"]))
+        .collect())
+}
+
+#[test]
+fn interrupted_deploy_keeps_serving_and_can_be_repeated() {
+    with_gateway(1, &[], |cluster| {
+        let valid = "callers = 'token'";
+        assert_fails(deploy_application(cluster, "", &[]), "clients can bypass the gateway");
+        for flag in
+            ["--canary=5%", "--name=staging", "--state-scope=object", "--key-limit=a=1", "--history=1h"]
+        {
+            assert_fails(deploy_application(cluster, valid, &[flag]), flag.split('=').next().unwrap());
+        }
+        assert_eq!(versions(cluster)?, ["live 1", "site 1"]);
+
+        let report = "`shardloom rollback live`\n  counter: failed\n  site: not attempted";
+        assert_fails(deploy_application(cluster, "callers = 'token'\nresident = true", &[]), report);
+        assert_eq!(versions(cluster)?, ["live 2", "site 1"]);
+        assert_eq!(add(cluster, 0, "a").send()?.text(), "1");
+
+        let result: Value = serde_json::from_str(&deploy_application(cluster, valid, &["--json"])?)?;
+        assert_eq!(result["urls"][0], cluster.url(0, "/w/site/"));
+        assert_eq!(versions(cluster)?, ["counter 1", "live 2", "site 2"]);
+        assert_eq!(
+            cluster.request(0, "POST", "/w/site/v1/call/counter/a?method=add").body("5").send()?.text(),
+            "5"
+        );
+
+        assert_fails(cluster.deploy("gateway", "counter", &["--key-from=none"]), "state unreachable");
+        assert_fails(cluster.deploy("counter", "other", &["--grant=invoke:live"]), "only a gateway");
+        Ok(())
+    });
+}
+
+#[test]
+fn deploy_and_restore_need_format_level_11() {
+    with_gateway(1, &[], |source| {
+        add(source, 0, "a").send()?.ensure_ok()?;
+        let backup = source.directory().join("backup").display().to_string();
+        source.cli(&["backup", &backup])?;
+
+        let binary = Some(artefacts::binary_at_level(10)?);
+        let mut old = Cluster::start_with(ClusterOptions { shards: 6, binary, ..ClusterOptions::new(1)? })?;
+        assert_fails(deploy_gateway(&old, &[]), "level 11");
+        assert_fails(deploy_application(&old, "callers = 'token'", &[]), "level 11");
+        assert_fails(old.cli(&["restore", &backup]), "level 11");
+        assert!(versions(&old)?.is_empty() && old.status(0)?.operations.is_empty());
+
+        old.terminate(0)?;
+        old.node_mut(0).binary = None;
+        old.restart(0)?;
+        old.wait_for_format_level()?;
+        old.cli(&["restore", &backup])?;
+        assert_eq!(add(&old, 0, "a").send()?.text(), "2");
+        Ok(())
+    });
+}
