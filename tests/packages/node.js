@@ -6,7 +6,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
 
-import { Nodes } from "../page/nodes.js";
+import { BINARY, Nodes } from "../page/nodes.js";
 
 export const SDK = resolve(import.meta.dirname, "../../sdk/javascript");
 
@@ -51,6 +51,18 @@ export class TestNode {
     return component;
   }
 
+  /**
+   * Creates a project and deploys it. Returns the deploy's output.
+   *
+   * @param {string} name
+   * @param {string} language
+   * @param {string} template
+   */
+  async deployTemplate(name, language, template) {
+    await promisify(execFile)(BINARY, ["new", name, "--lang", language, "--template", template], { cwd: this.#directory });
+    return this.cluster.command("deploy", join(this.#directory, name));
+  }
+
   /** @param {string} path */
   url(path) {
     return this.cluster.url(0, path);
@@ -81,7 +93,8 @@ export class TestNode {
    * @param {string} query one of its queries
    */
   async owner(workload, key, query) {
-    const response = await fetch(this.url(`/v1/call/${workload}/${key}?method=${query}`));
+    const headers = { authorization: `Bearer ${this.cluster.token}` };
+    const response = await fetch(this.url(`/v1/call/${workload}/${key}?method=${query}`), { headers });
     if (!response.ok) throw new Error(await response.text());
     return Number(/(\d+):/.exec(response.headers.get("shardloom-node-http"))[1]) - 1;
   }

@@ -1,16 +1,14 @@
 // Drives the page of `examples/booking`. `hold` and `countHolds` run in the page.
 
-import { Nodes, guest } from "./nodes.js";
+import { FIRST_ORIGIN, Nodes, PATIENT_DEPLOYS, example } from "./nodes.js";
 
-/**
- * Starts three nodes that allow the page's origin, and deploys the example.
- * @param {string} origin
- */
-export async function startBooking(origin) {
-  const nodes = await Nodes.start(3, ["--origin", origin]);
+export const PAGE_PATH = "/w/booking/";
+
+/** Starts three nodes that accept calls from the first node's pages, and deploys the example. */
+export async function startBooking() {
+  const nodes = await Nodes.start(3, ["--origin", FIRST_ORIGIN, ...PATIENT_DEPLOYS]);
   try {
-    await nodes.command("deploy", guest("inboxes"));
-    await nodes.command("deploy", guest("rooms"), "--grant", "call:inboxes");
+    await nodes.command("deploy", example("booking"));
     return nodes;
   } catch (error) {
     await nodes.end();

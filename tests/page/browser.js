@@ -34,7 +34,7 @@ export function found() {
 export const skip = found() ? false : "Chromium is not here: install it, or name it by CHROMIUM";
 if (skip) console.error(`tests in a browser are left out: ${skip}`);
 
-/** Starts it. */
-export function start() {
-  return chromium.launch({ executablePath: found(), args: QUIET });
+/** @param {{ args?: string[] }} options Further flags for Chromium. */
+export function start({ args = [] } = {}) {
+  return chromium.launch({ executablePath: found(), args: [...QUIET, ...args] });
 }

@@ -11,6 +11,12 @@ const REPOSITORY = resolve(import.meta.dirname, "../..");
 export const BINARY = resolve(REPOSITORY, process.env.SHARDLOOM_BIN ?? "target/debug/shardloom");
 /** The same on every address. */
 const PORT = 23080;
+/** Other test runs have other process ids, and so other addresses. */
+const SUBNET = `127.${((process.pid >> 8) % 250) + 2}.${(process.pid % 254) + 1}`;
+/** The first node's origin, for flags that need it before the cluster starts. */
+export const FIRST_ORIGIN = `http://${SUBNET}.1:${PORT}`;
+/** Node flags for components that take minutes to compile on a busy machine. */
+export const PATIENT_DEPLOYS = ["--set", "timings.compile_ms=500000", "--set", "timings.deploy_confirm_ms=500000"];
 /** How long anything may take that a test waits for. */
 const WAIT_MS_MAX = 30_000;
 const POLL_MS = 50;
@@ -45,12 +51,15 @@ export function guest(/** @type {string} */ name) {
   return path;
 }
 
+/** Returns the directory of a project in `examples`. */
+export function example(/** @type {string} */ name) {
+  return join(REPOSITORY, "examples", name);
+}
+
 export class Nodes {
   #directory = mkdtempSync(join(tmpdir(), "shardloom-page-"));
   /** @type {(import('node:child_process').ChildProcess | undefined)[]} */
   #processes = [];
-  /** Other test runs have other process ids, and so other addresses. */
-  #host = `127.${((process.pid >> 8) % 250) + 2}.${(process.pid % 254) + 1}`;
   #flags;
   token = "";
 
@@ -76,7 +85,7 @@ export class Nodes {
       await until("the first node", async () => (await fetch(nodes.url(0, "/readyz"))).ok);
       for (let index = 1; index < count; index += 1) {
         const { token } = await nodes.ask("POST", "/v1/admin/tokens");
-        nodes.begin(index, ["--join", `${nodes.#host}.1:${PORT + 1}`, "--token", token]);
+        nodes.begin(index, ["--join", `${SUBNET}.1:${PORT + 1}`, "--token", token]);
       }
       await nodes.healthy(count);
       return nodes;
@@ -92,7 +101,7 @@ export class Nodes {
    * @param {string} [path]
    */
   url(index, path = "") {
-    return `http://${this.#host}.${index + 1}:${PORT}${path}`;
+    return `http://${SUBNET}.${index + 1}:${PORT}${path}`;
   }
 
   /**
@@ -105,7 +114,7 @@ export class Nodes {
     const name = `node-${index + 1}`;
     const places = ["http", "peer", "gossip"].flatMap((kind, more) => [
       `--${kind}`,
-      `${this.#host}.${index + 1}:${PORT + more}`,
+      `${SUBNET}.${index + 1}:${PORT + more}`,
     ]);
     const log = openSync(join(this.#directory, `${name}.log`), "a");
     const data = join(this.#directory, name);

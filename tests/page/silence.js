@@ -8,7 +8,6 @@ import { join } from "node:path";
 
 import { countHolds, startBooking } from "./booking.js";
 import { start } from "./browser.js";
-import { servePage } from "./page-server.js";
 import { MOVE_EVERY_MS, VISITORS, Visit } from "./visit.js";
 
 /** @import { Page } from 'playwright-core' */
@@ -43,7 +42,7 @@ function longest(/** @type {number[]} */ times) {
 
 /** @param {number} run */
 async function measure(run) {
-  const [nodes, visit] = [await startBooking(server.origin), new Visit(server.origin)];
+  const [nodes, visit] = [await startBooking(), new Visit()];
   const picture = async (/** @type {string} */ when) => {
     if (!pictures) return;
     for (const [at, page] of visit.pages.entries())
@@ -80,8 +79,7 @@ async function measure(run) {
   }
 }
 
-const browsers = await Promise.all(VISITORS.map(start));
-const server = await servePage("booking");
+const browsers = await Promise.all(VISITORS.map(() => start()));
 try {
   const rows = [];
   for (let run = 0; run < Number(runs); run += 1) rows.push(await measure(run));
@@ -89,5 +87,4 @@ try {
   console.table(rows);
 } finally {
   await Promise.all(browsers.map((browser) => browser.close()));
-  await server.close();
 }

@@ -1,7 +1,7 @@
 // Two visitors who use one object of an example, each in a browser of their own, while its owner is killed.
 
-import { countHolds, hold } from "./booking.js";
-import { until } from "./nodes.js";
+import { PAGE_PATH, countHolds, hold } from "./booking.js";
+import { FIRST_ORIGIN, until } from "./nodes.js";
 
 /** @import { Browser, Page } from 'playwright-core' */
 /** @import { Nodes } from './nodes.js' */
@@ -23,16 +23,10 @@ export class Visit {
   object = "";
   /** @type {(() => unknown)[]} */
   #closing = [];
-  #origin;
   #moves = VISITORS.map(() => 0);
   #isMoving = false;
   /** @type {Promise<unknown>} */
   #moving = Promise.resolve();
-
-  /** @param {string} origin The page's origin. */
-  constructor(origin) {
-    this.#origin = origin;
-  }
 
   /**
    * Has the visitors enter an object that this node owns.
@@ -65,7 +59,7 @@ export class Visit {
     const page = await browser.newPage();
     this.#closing.push(() => page.close());
     page.on("pageerror", (error) => this.faults.push(String(error)));
-    await page.goto(`${this.#origin}/?nodes=${this.urls[visitor]}`);
+    await page.goto(`${FIRST_ORIGIN}${PAGE_PATH}?nodes=${this.urls[visitor]}`);
     page.on("framenavigated", () => this.faults.push("a page was loaded again"));
     await page.getByLabel("Room", { exact: true }).fill(this.object);
     await page.getByLabel("Your name").fill(name);

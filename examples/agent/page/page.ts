@@ -1,12 +1,12 @@
 // The chat's page. The URL parameters `nodes` and `chat` select the cluster and the conversation.
 
-import { Client, TextAssembler } from "../../../sdk/client-javascript/client.js";
-import type Chat from "../chat.ts";
-import type { ClientMessage, Entry, ServerMessage } from "../chat.ts";
+import { Client, TextAssembler } from "@shardloom/client";
+import type Chat from "../chat/handler.ts";
+import type { ClientMessage, Entry, ServerMessage } from "../chat/handler.ts";
 
 const find = <T extends HTMLElement>(selector: string) => document.querySelector(selector) as T;
 const params = new URLSearchParams(location.search);
-const chat = new Client((params.get("nodes") ?? "http://127.0.0.1:7080").split(",")).object<Chat>("chat", params.get("chat") ?? "first");
+const chat = new Client((params.get("nodes") ?? location.origin).split(",")).object<Chat>("chat", params.get("chat") ?? "first");
 const socket = chat.$connect();
 let answer = new TextAssembler();
 /** Set while the socket's `onConnect` has not run. */

@@ -2,14 +2,12 @@
 
 import { type CallError, Client, type Subscription } from "@shardloom/client";
 
-import type Inbox from "../inbox.ts";
-import type { Booking, default as Room } from "../room.ts";
+import type Inbox from "../inboxes/handler.ts";
+import type { Booking, default as Room } from "../rooms/handler.ts";
 
-/** The nodes of `shardloom dev`. */
-const NODES = "http://127.0.0.1:7080,http://127.0.0.1:7090,http://127.0.0.1:7100";
 const HOUR_MS = 3_600_000;
 
-const client = new Client((new URLSearchParams(location.search).get("nodes") ?? NODES).split(","));
+const client = new Client((new URLSearchParams(location.search).get("nodes") ?? location.origin).split(","));
 const byId = (id: string) => document.getElementById(id)!;
 const [roomName, begins, ends, person] = ["room", "begins", "ends", "person"].map((id) => byId(id) as HTMLInputElement);
 const times = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });

@@ -6,17 +6,13 @@ import { yCollab, yUndoManagerKeymap } from "y-codemirror.next";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
 
-/** The nodes of `shardloom dev`. */
-const NODES = "http://127.0.0.1:7080,http://127.0.0.1:7090,http://127.0.0.1:7100";
-
 const params = new URLSearchParams(location.search);
-const servers = (params.get("nodes") ?? NODES).split(",").map((node) => `${node.replace(/^http/, "ws")}/v1/call/editor`);
-const key = encodeURIComponent(params.get("document") || "notes");
+const servers = (params.get("nodes") ?? location.origin).split(",").map((node) => node.replace(/^http/, "ws"));
 
 const doc = new Y.Doc();
 const text = doc.getText();
 // Tabs of one browser would otherwise sync with each other directly, even while the cluster is down.
-const provider = new WebsocketProvider(servers[0], key, doc, { disableBc: true });
+const provider = new WebsocketProvider(servers[0], "socket", doc, { disableBc: true, params: { document: params.get("document") ?? "" } });
 
 // Without a proxy in front of the cluster, the page itself must move to another node.
 provider.on("connection-close", () => {

@@ -1,6 +1,6 @@
 // A later version of `examples/agent`, with a step that the earlier version does not know.
 
-import Agent, { type AgentStep } from "../../../examples/agent/agent.ts";
+import Agent, { type AgentStep } from "../../../examples/agent/workflow/handler.ts";
 
 export default class NextAgent extends Agent {
   async run(step: AgentStep, to: string, prompt: string, delay?: number | string) {

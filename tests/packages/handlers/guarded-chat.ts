@@ -2,7 +2,7 @@
 
 import { call, Invalid, query, type Socket } from "@shardloom/guest";
 
-import Chat from "../../../examples/agent/chat.ts";
+import Chat from "../../../examples/agent/chat/handler.ts";
 
 export default class GuardedChat extends Chat {
   authorize(_: string, { params }: { params: Record<string, string> }) {

@@ -37,8 +37,8 @@ describe("the agent example", { timeout: 900_000 }, () => {
     await cluster.command("settings", "set", "flap_limit=0");
     client = new Client(NODES.map((index) => cluster.url(index)), { triesMax: 100 });
     flags = ["--config", `OPENAI_BASE_URL=${model.url}/v1`, "--config", "OPENAI_API_KEY=test-key", "--grant", "call:mailbox", ...model.grant];
-    await node.deploy("mailbox", "../../examples/agent/mailbox.ts");
-    await node.deploy("agent", "../../examples/agent/agent.ts", ...flags);
+    await node.deploy("mailbox", "../../examples/agent/mailbox/handler.ts");
+    await node.deploy("agent", "../../examples/agent/workflow/handler.ts", ...flags);
   });
   after(async () => {
     model?.stop();

@@ -1,29 +1,24 @@
 // The chat template's class and page, with two browser tabs.
 
 import assert from "node:assert/strict";
-import { readFileSync } from "node:fs";
 import { test } from "node:test";
 
-import { skip, start } from "../../page/browser.js";
-import { startMock } from "../mocks/server.js";
-import { SDK, TestNode } from "../node.js";
-
-const TEMPLATE = `${SDK}/../templates/javascript-chat`;
+import { skip } from "../../page/browser.js";
+import { PATIENT_DEPLOYS } from "../../page/nodes.js";
+import { TestNode } from "../node.js";
+import { Site } from "../site.js";
 
 test("two tabs chat, and a newcomer sees the history", { skip, timeout: 600_000 }, async (t) => {
-  let html = readFileSync(`${TEMPLATE}/page/index.html.in`, "utf8").replaceAll("{name}", "chat");
-  const site = await startMock((_, response) => response.writeHead(200, { "content-type": "text/html" }).end(html));
-  t.after(() => site.stop());
-  const node = await TestNode.start(1, ["--origin", site.url]);
+  const node = await TestNode.start(1, PATIENT_DEPLOYS);
   t.after(() => node.stop());
-  html = html.replace("ws://127.0.0.1:7080", node.url("").replace("http", "ws"));
-  await node.deploy("chat", `${TEMPLATE}/handler.js`);
-  const browser = await start();
+  await node.deployTemplate("chat", "js", "chat");
+  const site = new Site(node.cluster, "chat.localhost");
+  const browser = await site.startBrowser();
   t.after(() => browser.close());
 
   async function join(name, online) {
     const page = await browser.newPage();
-    await page.goto(`${site.url}/?name=${name}`);
+    await page.goto(`${site.origin(0)}/?name=${name}`);
     await page.getByText(`${online} online`).waitFor();
     return page;
   }

@@ -1,16 +1,12 @@
 // `examples/editor` in two real browsers on three nodes, while the document's owner is killed.
 
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
-import { join, resolve } from "node:path";
 import { after, before, describe, it } from "node:test";
-import { promisify } from "node:util";
 
-import { skip, start } from "../../page/browser.js";
-import { Nodes, until } from "../../page/nodes.js";
-import { servePage } from "../../page/page-server.js";
+import { skip } from "../../page/browser.js";
+import { Nodes, PATIENT_DEPLOYS, example, until } from "../../page/nodes.js";
+import { Site } from "../site.js";
 
-const EXAMPLE = resolve(import.meta.dirname, "../../../examples/editor");
 /** Not the first node, which takes the commands. */
 const OWNER = 1;
 /** More than 1 MiB, in numbered lines, with characters of one to four bytes. */
@@ -22,8 +18,8 @@ class User {
   errors = [];
   connections = 0;
 
-  static async open(name, url) {
-    const user = Object.assign(new User(), { name, browser: await start() });
+  static async open(name, browser, url) {
+    const user = Object.assign(new User(), { name, browser });
     user.page = await user.browser.newPage({ permissions: ["clipboard-read", "clipboard-write"] });
     user.page.on("pageerror", (error) => user.errors.push(String(error)));
     user.page.on("websocket", () => user.connections++);
@@ -66,7 +62,7 @@ class User {
 }
 
 describe("the editor", { skip, timeout: 600_000 }, () => {
-  let server, nodes, key, ada, bob;
+  let site, nodes, key, ada, bob;
   const users = [];
   /** The text of both browsers after the failover. */
   let converged;
@@ -74,7 +70,8 @@ describe("the editor", { skip, timeout: 600_000 }, () => {
   let acknowledged;
 
   async function enter(name, ...indexes) {
-    const user = await User.open(name, `${server.origin}/?document=${key}&nodes=${indexes.map((index) => nodes.url(index))}`);
+    const origins = indexes.map((index) => site.origin(index));
+    const user = await User.open(name, await site.startBrowser(), `${origins[0]}/?document=${key}&nodes=${origins}`);
     users.push(user);
     await user.synced();
     return user;
@@ -82,18 +79,16 @@ describe("the editor", { skip, timeout: 600_000 }, () => {
 
   /** Returns the index of the node that owns a document. */
   const ownerOf = async (document) => {
-    const response = await fetch(nodes.url(0, `/v1/call/editor/${document}?method=text`));
+    const response = await fetch(nodes.url(0, `/v1/call/documents/${document}?method=text`), { headers: { authorization: `Bearer ${nodes.token}` } });
     await response.body?.cancel();
     assert.equal(response.status, 200);
     return [0, 1, 2].find((index) => nodes.url(index) === `http://${response.headers.get("shardloom-node-http")}`);
   };
 
   before(async () => {
-    await promisify(execFile)("npm", ["run", "build"], { cwd: EXAMPLE });
-    server = await servePage("editor");
-    const patience = ["--set", "timings.compile_ms=500000", "--set", "timings.deploy_confirm_ms=500000"];
-    nodes = await Nodes.start(3, ["--origin", server.origin, ...patience]);
-    await nodes.command("deploy", join(EXAMPLE, "target/editor.wasm"));
+    nodes = await Nodes.start(3, PATIENT_DEPLOYS);
+    site = new Site(nodes, "editor.localhost");
+    await nodes.command("deploy", example("editor"), "--origin", site.origin(OWNER));
     let count = 0;
     await until("a document on the second node", async () => (await ownerOf((key = `d${count++}`))) === OWNER);
     // Ada's socket survives the failover. Bob's is on the owner, so he has to reconnect.
@@ -103,7 +98,6 @@ describe("the editor", { skip, timeout: 600_000 }, () => {
 
   after(async () => {
     for (const user of users) await user.browser.close();
-    await server?.close();
     await nodes?.end();
   });
 

@@ -8,23 +8,22 @@ import { WebSocket } from "ws";
 
 import { Client, TextAssembler } from "../../../sdk/client-javascript/client.js";
 import { skip, start as startBrowser } from "../../page/browser.js";
-import { until } from "../../page/nodes.js";
-import { servePage } from "../../page/page-server.js";
+import { PATIENT_DEPLOYS, example, until } from "../../page/nodes.js";
 import { startModel } from "../mocks/model.js";
 import { TestNode } from "../node.js";
 
 describe("a streamed answer", { timeout: 900_000 }, () => {
-  let node, model, site, client;
+  let node, model, client;
 
   before(async () => {
-    [model, site] = [await startModel(), await servePage("agent")];
-    node = await TestNode.start(3, ["--origin", site.origin]);
+    model = await startModel();
+    node = await TestNode.start(3, PATIENT_DEPLOYS);
+    await node.cluster.command("deploy", example("agent"));
     client = new Client([0, 1, 2].map((index) => node.cluster.url(index)), { triesMax: 100 });
     await node.deploy("chat", "handlers/guarded-chat.ts", "--config", `OPENAI_BASE_URL=${model.url}/v1`, "--config", "OPENAI_API_KEY=test-key", ...model.grant);
   });
   after(async () => {
     model?.stop();
-    await site?.close();
     await node?.stop();
   });
 
@@ -77,7 +76,7 @@ describe("a streamed answer", { timeout: 900_000 }, () => {
       await partial.waitFor();
       return release;
     }
-    await page.goto(`${site.origin}/?nodes=${node.url("")}`);
+    await page.goto(node.url("/w/assistant/"));
     const release = await ask("reload");
     await page.reload();
     await partial.waitFor();

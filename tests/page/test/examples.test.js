@@ -3,10 +3,9 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 
-import { startBooking } from "../booking.js";
+import { PAGE_PATH, startBooking } from "../booking.js";
 import { skip, start } from "../browser.js";
 import { until } from "../nodes.js";
-import { servePage } from "../page-server.js";
 import { Visit } from "../visit.js";
 
 /** @import { Browser, Page } from 'playwright-core' */
@@ -14,9 +13,7 @@ import { Visit } from "../visit.js";
 /** Not the first node, which takes the commands. */
 const OWNER = 1;
 
-describe("after the owner is killed amid moves", { skip, timeout: 300_000 }, () => {
-  /** @type {Awaited<ReturnType<typeof servePage>>} */
-  let server;
+describe("after the owner is killed amid moves", { skip, timeout: 600_000 }, () => {
   /** @type {Visit} */
   let visit;
   /** @type {import('../nodes.js').Nodes} */
@@ -26,9 +23,8 @@ describe("after the owner is killed amid moves", { skip, timeout: 300_000 }, () 
 
   before(async () => {
     browsers = await Promise.all([start(), start()]);
-    server = await servePage("booking");
-    nodes = await startBooking(server.origin);
-    visit = new Visit(server.origin);
+    nodes = await startBooking();
+    visit = new Visit();
     await visit.enter(nodes, OWNER, browsers);
     visit.move();
     await visit.seeMore(3);
@@ -38,7 +34,6 @@ describe("after the owner is killed amid moves", { skip, timeout: 300_000 }, () 
   after(async () => {
     await visit?.end();
     await Promise.all((browsers ?? []).map((browser) => browser.close()));
-    await server?.close();
     await nodes?.end();
   });
 
@@ -70,8 +65,8 @@ describe("after the owner is killed amid moves", { skip, timeout: 300_000 }, () 
 
   it("a page on an origin that is not allowed is told about --origin", async () => {
     const page = await browsers[0].newPage();
-    const origin = server.origin.replace("127.0.0.1", "localhost");
-    await page.goto(`${origin}/?nodes=${nodes.url(0)}`);
+    const origin = nodes.url(2);
+    await page.goto(`${origin}${PAGE_PATH}?nodes=${nodes.url(0)}`);
     await page.getByLabel("Your name").fill("eve");
     await page.getByRole("button", { name: "Hold" }).click();
     await page.getByText(`--origin ${origin}`).waitFor();

@@ -76,7 +76,12 @@ fn booking_matches_readme() {
         capability::skip(format_args!("building the example requires Node.js with npm: {error:#}"));
         return;
     }
-    with_cluster(slow_compile_options(3), |cluster| run_readme_within(cluster, "booking", VISIBLE_TIMEOUT));
+    with_cluster(slow_compile_options(3), |cluster| {
+        // The README deploys the whole project, which the browser tests cover.
+        cluster.cli(&["deploy", &artefacts::guest("inboxes")?.to_string_lossy()])?;
+        cluster.cli(&["deploy", &artefacts::guest("rooms")?.to_string_lossy(), "--grant", "call:inboxes"])?;
+        run_readme_within(cluster, "booking", VISIBLE_TIMEOUT)
+    });
 }
 
 /// Returns options with long compile timeouts. A component that embeds an interpreter takes minutes to

@@ -3,8 +3,8 @@ import { beforeEach, test } from "node:test";
 
 import { world } from "@shardloom/guest/testing";
 
-import Agent from "./agent.ts";
-import Mailbox from "./mailbox.ts";
+import Agent from "./handler.ts";
+import Mailbox from "../mailbox/handler.ts";
 
 const COMPLETIONS = "https://model.example.com/v1/chat/completions";
 
@@ -22,6 +22,7 @@ const emails = () => world.messages().map(({ workload, key, method, body }) => [
 beforeEach(async () => {
   world.reset();
   world.config = { OPENAI_API_KEY: "test-key", OPENAI_BASE_URL: "https://model.example.com/v1" };
+  world.grants = ["call:mailbox", "http:model.example.com"];
   modelAnswers(["Dear", " Ada"]);
   await agent.start("ada", "Write an offer", "1m");
 });

@@ -2,7 +2,7 @@
 
 import { call, Conflict, Durable, internal, Invalid, NotFound, query } from "@shardloom/guest";
 
-import type Inbox from "./inbox.ts";
+import type Inbox from "../inboxes/handler.ts";
 import { minute, parseSlot, type Slot } from "./slot.ts";
 
 /** Time between a reminder and the start of its booking. */

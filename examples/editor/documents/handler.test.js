@@ -12,7 +12,7 @@ import { applyAwarenessUpdate, Awareness, encodeAwarenessUpdate } from "y-protoc
 import * as sync from "y-protocols/sync";
 import * as Y from "yjs";
 
-import Editor from "./editor.ts";
+import Editor from "./handler.ts";
 
 const [SYNC, AWARENESS] = [0, 1];
 const editor = world.object(Editor, "notes");

@@ -4,7 +4,7 @@ import { config, type Duration, Failed, query } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 import OpenAI from "openai";
 
-import type Mailbox from "./mailbox.ts";
+import type Mailbox from "../mailbox/handler.ts";
 
 /** A part of the draft. A repeated attempt starts again at offset 0. */
 export interface Token {

@@ -6,7 +6,7 @@ import { beforeEach, test } from "node:test";
 import { Conflict, Invalid, NotFound } from "@shardloom/guest";
 import { world } from "@shardloom/guest/testing";
 
-import Room from "./room.ts";
+import Room from "./handler.ts";
 
 const MINUTE = 60_000;
 const HOUR = 60 * MINUTE;
