@@ -11,7 +11,7 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { world } from "../testing/world.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
-const GUIDES = ["handlers", "state", "sql", "timers", "messages", "queries", "feeds", "websockets", "requests", "auth", "erasing", "http", "testing", "workflows", "background"];
+const GUIDES = ["handlers", "state", "sql", "timers", "messages", "queries", "feeds", "websockets", "requests", "auth", "erasing", "http", "testing", "workflows", "background", "gateways"];
 const PAGES = ["README", "docs/start/tutorial", "docs/concepts/objects", ...GUIDES.map((name) => `docs/guides/${name}`)];
 const project = mkdtempSync(join(tmpdir(), "shardloom-"));
 
