@@ -63,6 +63,7 @@ mod all {
     }
 
     template_tests! {
+        typescript_app: "ts", "app";
         typescript_chat: "ts", "chat";
         typescript_sql: "ts", "sql";
         typescript_workflow: "ts", "workflow";
@@ -123,6 +124,11 @@ fn check(cluster: &Cluster, language: &str, template: &str, new: &[&str]) -> Res
         let mut shell = Command::new("sh");
         let output = with_compilers(shell.args(["-c", command]), &cluster.directory().join(template))?;
         ensure!(output.status.success(), "{command}: {output:?}");
+    }
+    if ["ts", "js"].contains(&language) && ["app", "chat"].contains(&template) {
+        // Their next step is a page, which `tests/packages` opens in a browser.
+        ensure!(cluster.cli(&["call", &format!("{template}-room"), "lobby", "history"])? == "[]");
+        return Ok(());
     }
     let printed = follow_next_steps(cluster, &next_steps)?;
     match template {
