@@ -12,6 +12,7 @@ import { Body } from "./web/body.js";
 import { decompressor } from "./web/compression.js";
 import { responseOfDataUrl } from "./web/data-url.js";
 import { headersOfPairs, pairsOfHeaders } from "./web/headers.js";
+import { plainUrl } from "./web/plain-url.js";
 import { Request } from "./web/request.js";
 import { BODILESS, REDIRECTS, Response, asFetched } from "./web/response.js";
 import { URL } from "./web/url.js";
@@ -40,7 +41,7 @@ async function fetched(call, input, init, stack) {
   if (request.url.startsWith("data:")) return asFetched(responseOfDataUrl(request.url), request.url, false);
   for (const [name, value] of DEFAULT_HEADERS) if (!headers.has(name)) headers.set(name, value);
   for (const name of HOP_BY_HOP) headers.delete(name);
-  let [method, url, content] = [request.method, addressOf(request.url), request[TAKE_CONTENT]()];
+  let [method, url, content] = [request.method, plainUrl(request.url) ?? addressOf(request.url), request[TAKE_CONTENT]()];
   function errorOf(code, detail) {
     const error = new FetchError(url, code, detail);
     // Callers that set a deadline expect the name that `AbortSignal.timeout` gives it.

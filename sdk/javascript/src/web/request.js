@@ -3,6 +3,7 @@
 import { AbortSignal } from "./abort.js";
 import { extractBody, includeBody } from "./body.js";
 import { Headers, TOKEN } from "./headers.js";
+import { plainUrl } from "./plain-url.js";
 import { URL } from "./url.js";
 import { defineInterface, expectArguments, toDictionary, toEnum } from "./webidl.js";
 
@@ -116,7 +117,9 @@ export class Request {
 
 /** @param {unknown} input */
 function urlOf(input) {
-  const url = URL.parse(`${input}`);
+  const text = `${input}`;
+  if (plainUrl(text)) return text;
+  const url = URL.parse(text);
   if (url === null) throw new TypeError("a request needs a valid absolute URL, such as https://example.com/path");
   if (url.username !== "" || url.password !== "") throw new TypeError("the URL must not contain credentials: use the authorization header");
   return url.href;
