@@ -1,0 +1,73 @@
+// Bundles the handlers of a generated project as Wrangler would. Every build loads this, so it imports no parser.
+
+/// <reference types="node" />
+/// <reference path="../../src/cloudflare/manifest.d.ts" />
+
+import { existsSync, readFileSync } from "node:fs";
+import { dirname, extname, join, resolve, sep } from "node:path";
+import { fileURLToPath } from "node:url";
+
+import { readTextFile } from "../text-files.js";
+
+/** @import { Manifest } from "shardloom-cloudflare/manifest" */
+
+/** Marks a directory as generated. */
+export const MANIFEST_FILE = "cloudflare-manifest.json";
+
+const SOURCES = fileURLToPath(new URL("../../src/cloudflare/", import.meta.url));
+const OPTIONAL_MODULES = ["cloudflare:email", "cloudflare:sockets", "cloudflare:workflows"];
+
+/** @type {(directory: string) => Manifest | undefined} */
+export function readManifest(directory) {
+  const path = join(directory, MANIFEST_FILE);
+  return existsSync(path) ? JSON.parse(readFileSync(path, "utf8")) : undefined;
+}
+
+/** @type {(directory: string) => string | undefined} */
+function enclosingPackage(directory) {
+  if (existsSync(join(directory, "package.json"))) return directory;
+  return dirname(directory) === directory ? undefined : enclosingPackage(dirname(directory));
+}
+
+/** @type {(manifest: Manifest, directory: string) => import("esbuild").Plugin} */
+const plugin = (manifest, directory) => ({
+  name: "cloudflare",
+  setup({ initialOptions, onResolve, onLoad, resolve: resolveImport }) {
+    initialOptions.conditions = ["workerd", ...(initialOptions.conditions ?? [])];
+    initialOptions.define = { ...initialOptions.define, ...manifest.define };
+
+    for (const [name, target] of Object.entries(manifest.alias)) {
+      onResolve({ filter: /^[^.]/ }, ({ path, kind, pluginData }) => {
+        if (path !== name || pluginData === "aliased") return undefined;
+        return resolveImport(target, { kind, resolveDir: resolve(directory, manifest.directory), pluginData: "aliased" });
+      });
+    }
+    onResolve({ filter: /^shardloom-cloudflare\/manifest$/ }, () => ({ path: join(directory, MANIFEST_FILE) }));
+    onResolve({ filter: /^shardloom-cloudflare\// }, ({ path }) => ({ path: path.replace("shardloom-cloudflare/", () => SOURCES), sideEffects: true }));
+    onResolve({ filter: /^cloudflare:/ }, ({ path, importer }) => {
+      if (path === "cloudflare:workers") return { path: join(SOURCES, "modules/workers.js") };
+      const mayBeUnused = manifest.allowsMissing || importer.includes(`${sep}node_modules${sep}`);
+      if (mayBeUnused && OPTIONAL_MODULES.includes(path)) return { path: join(SOURCES, "modules/missing.js") };
+      return { errors: [{ text: `Shardloom does not support the module ${path}` }] };
+    });
+
+    const extensions = Object.keys(manifest.moduleTypes).map((extension) => extension.slice(1));
+    onLoad({ filter: new RegExp(`\\.(${extensions.join("|")})$`), namespace: "file" }, ({ path }) => {
+      if (manifest.moduleTypes[extname(path)] === "Text") return { contents: readTextFile(path), loader: "text" };
+      return { contents: `export default Uint8Array.fromBase64("${readFileSync(path, "base64")}").buffer;` };
+    });
+  },
+});
+
+/**
+ * If a handler was generated from a Wrangler project, returns its esbuild plugin and the directory that owns its packages.
+ *
+ * @param {string} handler
+ */
+export function wranglerBundling(handler) {
+  const directory = dirname(resolve(handler));
+  const manifest = readManifest(directory);
+  if (manifest === undefined) return undefined;
+  const root = resolve(directory, manifest.directory);
+  return { plugin: plugin(manifest, directory), project: enclosingPackage(root) ?? root };
+}

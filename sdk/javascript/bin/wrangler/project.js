@@ -1,0 +1,122 @@
+// Generates the files of a gateway project, and of its objects, from a Wrangler project.
+
+/// <reference types="node" />
+
+import { existsSync, statSync } from "node:fs";
+import { join, relative, resolve, sep } from "node:path";
+
+import { stringify } from "smol-toml";
+
+import { assetsOf } from "./assets.js";
+import { MANIFEST_FILE, readManifest } from "./bundling.js";
+import { classesOf } from "./classes.js";
+import { compatibilityOf } from "./compatibility.js";
+import { readConfigFile, readWranglerFile } from "./config-file.js";
+import { deployOptionsOf } from "./deploy-options.js";
+import { checkFields } from "./fields.js";
+
+/** @import { Table } from "./config-file.js" */
+
+const WARNING = "Generated from the Wrangler file. The next build overwrites any changes.";
+
+/** @type {(from: string, to: string) => string} */
+const relativePath = (from, to) => `./${relative(from, to).replaceAll(sep, "/")}`.replace(/^\.\/(?=\.\.)/, "");
+
+/** @param {object} project */
+const projectFile = (project) => `# ${WARNING}\n${stringify({ language: "javascript", ...project })}\n`;
+
+/** @param {string[]} lines */
+const handlerFile = (lines) => [`// ${WARNING}`, 'import "shardloom-cloudflare/globals.js";', ...lines, ""].join("\n");
+
+/** @param {Table} table */
+function nameOf(table) {
+  const name = table.string("name");
+  // A project's name has at most 64 characters, including the suffix `-objects`.
+  if (/^[a-z][a-z0-9-]{0,55}$/.test(name)) return name;
+  throw table.error("name", "must start with a letter, and have up to 56 lowercase letters, digits and hyphens: set another `name` in shardloom.toml");
+}
+
+/** @type {(config: Table, root: string) => string} */
+function mainOf(config, root) {
+  const main = resolve(root, config.string("main").replaceAll("\\", "/"));
+  if (!statSync(main, { throwIfNoEntry: false })?.isFile()) throw config.error("main", `is ${main}, which is not a file`);
+  if (!/\.[cm]?[jt]sx?$/.test(main)) throw config.error("main", "is supported only as JavaScript or TypeScript");
+  return main;
+}
+
+/** @param {Table} config */
+function moduleTypesOf(config) {
+  /** @type {Record<string, string>} */
+  const types = { ".html": "Text", ".bin": "Data" };
+  for (const rule of config.tables("rules").reverse()) {
+    const type = rule.only(["type", "globs", "fallthrough"]).string("type");
+    if (type !== "Text" && type !== "Data") throw rule.error("type", `"${type}" is not supported`);
+    for (const glob of rule.strings("globs")) {
+      const extension = /^(?:\*\*\/)?\*(\.\w+)$/.exec(glob)?.[1];
+      if (extension === undefined) throw rule.error("globs", `has "${glob}", but only the form "**/*.EXTENSION" is supported`);
+      types[extension] = type;
+    }
+  }
+  return types;
+}
+
+/**
+ * Returns the text of each file by its path in `output`, and notes for the user.
+ *
+ * @param {string} root The directory of the Wrangler file.
+ * @param {string} output
+ */
+export function generateProject(root, output) {
+  const previous = readManifest(output);
+  if (root === output) throw new Error("the generated project would overwrite your files: run `shardloom build` instead");
+  const config = readWranglerFile(root);
+  const overrides = readConfigFile(join(root, "shardloom.toml")).only(["name", "deploy", "gateway"]);
+  const name = nameOf(overrides.keys.includes("name") ? overrides : config);
+  const workload = `${name}-objects`;
+  const notes = [".dev.vars", ".env"].filter((file) => existsSync(join(root, file))).map((file) => `${file} is not read: set secrets on ${name} and ${workload} with \`shardloom secrets\``);
+  if (previous && previous.workload !== workload) notes.push(`the name has changed, so ${workload} does not have the objects of ${previous.workload}`);
+
+  const allowsMissing = overrides.table("deploy").values.allow_missing_imports === true;
+  const missingBindings = checkFields(config, { allowsMissing, notes });
+  const main = mainOf(config, root);
+  const { classes, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
+  const assets = assetsOf(config, overrides.table("gateway"), root);
+  const options = deployOptionsOf(config, overrides.table("deploy"), name);
+  /** @type {Omit<import("shardloom-cloudflare/manifest").Manifest, "directory">} */
+  const manifest = {
+    workload,
+    classes,
+    namespaces,
+    vars: options.structuredVars,
+    assetsBinding: assets?.binding,
+    hasFallback: assets?.fallback !== undefined,
+    allowsMissing,
+    missingBindings,
+    compatibility: compatibilityOf(config),
+    alias: config.stringMap("alias"),
+    define: config.stringMap("define"),
+    moduleTypes: moduleTypesOf(config),
+  };
+  /** @param {string} directory */
+  const manifestFile = (directory) => `${JSON.stringify({ directory: relativePath(directory, root), ...manifest }, null, 2)}\n`;
+
+  const objects = join(output, "objects");
+  const gateway = { assets: assets && relativePath(output, assets.directory), fallback: assets?.fallback, workloads: classes.length > 0 ? ["objects"] : [] };
+  const files = {
+    [MANIFEST_FILE]: manifestFile(output),
+    "shardloom.toml": projectFile({ name, deploy: options.gateway, gateway }),
+    "handler.js": handlerFile([
+      'import { serveWorker } from "shardloom-cloudflare/worker/index.js";',
+      `import worker from ${JSON.stringify(relativePath(output, main))};`,
+      "export const handler = serveWorker(worker);",
+    ]),
+    [`objects/${MANIFEST_FILE}`]: manifestFile(objects),
+    "objects/shardloom.toml": projectFile({ name: workload, deploy: options.objects }),
+    "objects/handler.js": handlerFile([
+      'import { serveObjects } from "shardloom-cloudflare/object/index.js";',
+      `import { ${classes.join(", ")} } from ${JSON.stringify(relativePath(objects, main))};`,
+      `export const handler = serveObjects({ ${classes.join(", ")} });`,
+    ]),
+  };
+  return { files, notes };
+}

@@ -1,0 +1,72 @@
+// Object IDs. The key of an object is `CLASS/ID`, so a change to this derivation would orphan stored objects.
+//
+// An ID has 64 hexadecimal digits. The first 56 are random, or are those of the SHA-256 of `CLASS/NAME`. The rest are the
+// first 8 of the SHA-256 of `CLASS/FIRST56`, so that a mistyped ID or one of another class is rejected.
+
+/// <reference lib="esnext.typedarrays" />
+/// <reference path="../crypto/interface.d.ts" />
+
+import { callHost, randomKey } from "../crypto/host.js";
+import { encode } from "../utf8.js";
+
+const ID_DIGITS = 64;
+const UNIQUE_DIGITS = 56;
+
+/** @type {(className: string, text: string) => string} */
+const hash = (className, text) => callHost((host) => host.digest("sha256", encode(`${className}/${text}`))).toHex();
+
+/** @type {(className: string, digits: string) => string} */
+function withChecksum(className, digits) {
+  const unique = digits.slice(0, UNIQUE_DIGITS);
+  return (unique + hash(className, unique)).slice(0, ID_DIGITS);
+}
+
+/** @type {(id: DurableObjectId) => string} */
+export let keyOf;
+
+export class DurableObjectId {
+  #className;
+  #digits;
+
+  static {
+    keyOf = (id) => `${id.#className}/${id.#digits}`;
+  }
+
+  /**
+   * @param {string} className
+   * @param {string} digits
+   * @param {string} [name]
+   */
+  constructor(className, digits, name) {
+    this.#className = className;
+    this.#digits = digits;
+    this.name = name;
+  }
+
+  /** @param {DurableObjectId} other */
+  equals(other) {
+    return this.#digits === other.#digits;
+  }
+
+  toString() {
+    return this.#digits;
+  }
+
+  get [Symbol.toStringTag]() {
+    return "DurableObjectId";
+  }
+}
+
+/** @type {(className: string, name: string) => DurableObjectId} */
+export const idFromName = (className, name) => new DurableObjectId(className, withChecksum(className, hash(className, name)), name);
+
+/** @param {string} className */
+export const newUniqueId = (className) => new DurableObjectId(className, withChecksum(className, randomKey(UNIQUE_DIGITS / 2).toHex()));
+
+/** @type {(className: string, text: string) => DurableObjectId} */
+export function idFromString(className, text) {
+  const digits = text.toLowerCase();
+  if (!/^[0-9a-f]{64}$/.test(digits)) throw new TypeError("Invalid Durable Object ID: must be 64 hex digits");
+  if (digits !== withChecksum(className, digits)) throw new TypeError("Durable Object ID is not valid for this namespace.");
+  return new DurableObjectId(className, digits);
+}

@@ -1,0 +1,27 @@
+/** The file that `bin/wrangler-project.js` writes next to each generated handler. */
+declare module "shardloom-cloudflare/manifest" {
+  export interface Manifest {
+    /** The directory of the Wrangler file, relative to this file. */
+    directory: string;
+    /** The workload that runs the objects. */
+    workload: string;
+    classes: string[];
+    /** The class of each Durable Object binding. */
+    namespaces: Record<string, string>;
+    /** The variables that are not strings. Strings are configuration values. */
+    vars: Record<string, unknown>;
+    assetsBinding: string | undefined;
+    hasFallback: boolean;
+    allowsMissing: boolean;
+    /** The Wrangler field of each unsupported binding. */
+    missingBindings: Record<string, string>;
+    compatibility: { deleteAllDeletesAlarm: boolean; hasBlobMessages: boolean };
+    alias: Record<string, string>;
+    define: Record<string, string>;
+    /** The module type of each file extension. */
+    moduleTypes: Record<string, string>;
+  }
+
+  const manifest: Manifest;
+  export default manifest;
+}

@@ -1,0 +1,72 @@
+// Runs a stub's `fetch` and RPC calls. A thrown error is part of the reply, because a failed call would roll back.
+
+import { log } from "../../log.js";
+import { report } from "../../mistake.js";
+import { headersOfPairs, pairsOfHeaders } from "../../web/headers.js";
+import { Request } from "../../web/request.js";
+import { Response } from "../../web/response.js";
+import { DurableObject } from "../modules/workers.js";
+import { unsupported } from "../unsupported.js";
+import { decodeMessage, encodeMessage, readBody } from "../wire.js";
+
+/** @import { RequestHead } from "../wire.js" */
+/** @import { Instance, Session } from "./session.js" */
+
+const RESERVED = ["alarm", "constructor", "dup", "webSocketClose", "webSocketError", "webSocketMessage"];
+
+/** @type {(instance: Instance, head: RequestHead, body: Uint8Array | null) => Promise<Response>} */
+export async function fetchFrom(instance, { url, method, headers }, body) {
+  if (typeof instance.fetch !== "function") throw new Error("Handler does not export a fetch() function.");
+  const response = await instance.fetch(new Request(url, { method, headers: headersOfPairs(headers), body }));
+  if (!(response instanceof Response)) throw new TypeError("Incorrect type for Promise: the Promise did not resolve to 'Response'.");
+  return response;
+}
+
+/** @param {Response} response */
+async function encodeResponse(response) {
+  const { status, statusText, headers } = response;
+  if (status === 101) throw new TypeError('Worker tried to return a WebSocket in a response to a request which did not contain the header "Upgrade: websocket".');
+  if (headers.get("content-type")?.startsWith("text/event-stream")) {
+    log.warn?.(unsupported("streaming responses from an object", "the object is blocked, and nothing is sent, until the stream ends").message);
+  }
+  return encodeMessage({ status, statusText, headers: pairsOfHeaders(headers) }, await readBody(response));
+}
+
+/** @type {(instance: Instance, call: { member: string, args: unknown[] | null }) => unknown} */
+function invoke(instance, { member, args }) {
+  if (!(instance instanceof DurableObject)) {
+    throw new TypeError("The receiving Durable Object does not support RPC, because its class was not declared with `extends DurableObject`.");
+  }
+  if (RESERVED.includes(member)) throw new TypeError(`'${member}' is a reserved method and cannot be called over RPC.`);
+  // Fields, such as `env`, are private.
+  const isExposed = member in Object.getPrototypeOf(instance) && !(member in Object.prototype);
+  if (!isExposed) throw new TypeError(`The RPC receiver does not implement the method "${member}".`);
+  const value = Reflect.get(instance, member);
+  if (args === null) return value;
+  if (typeof value !== "function") throw new TypeError(`"${member}" is not a function.`);
+  return value.apply(instance, args);
+}
+
+/** @param {unknown} error */
+function encodeError(error) {
+  try {
+    return encodeMessage({ error });
+  } catch {
+    // One of its properties cannot be cloned.
+    const { name = "Error", message = "the object threw a value that cannot be cloned" } = Object(error);
+    return encodeMessage({ error: Object.assign(new Error(message), { name: String(name) }) });
+  }
+}
+
+/** @type {(session: Session, method: string, message: Uint8Array) => Promise<Uint8Array>} */
+export async function answerCall(session, method, message) {
+  const { head, body } = decodeMessage(message);
+  const instance = await session.instance(head.name);
+  try {
+    if (method === "fetch") return await encodeResponse(await fetchFrom(instance, head, body));
+    return encodeMessage({ value: await invoke(instance, head) });
+  } catch (error) {
+    report("uncaught exception", error);
+    return encodeError(error);
+  }
+}

@@ -1,0 +1,86 @@
+// The shard handler that runs all Durable Object classes of a Worker. Each event is one call.
+
+import { WAKE } from "../../class/definition.js";
+import { Invocation } from "../../class/invocation.js";
+import { fail } from "../../fail.js";
+import { Failed, Invalid } from "../../failure.js";
+import { report } from "../../mistake.js";
+import { encode } from "../../utf8.js";
+import { idFromName, keyOf } from "../id.js";
+import { ALARM } from "../storage/alarm.js";
+import { answerCall } from "./calls.js";
+import { Session } from "./session.js";
+import { acceptHeaders, onClose, onConnect, onMessage, socketIdOf } from "./socket-hooks.js";
+
+/** @typedef {Map<string, import("./session.js").ObjectClass>} Classes */
+
+const NO_BYTES = new Uint8Array();
+
+/**
+ * @param {Classes} classes
+ * @param {string} key `CLASS/ID`, or `CLASS/NAME` for the method `key`.
+ */
+function parseKey(classes, key) {
+  const [className = "", ...rest] = key.split("/");
+  const Class = classes.get(className);
+  if (Class && rest.length > 0) return { Class, className, suffix: rest.join("/") };
+  throw new Invalid(`the key ${JSON.stringify(key)} must start with a class of this version: ${[...classes.keys()].map((name) => `${name}/`).join(", ")}`);
+}
+
+/** @type {(session: Session, invocation: Invocation) => Promise<Uint8Array | void>} */
+function runEvent(session, invocation) {
+  const { hook, request } = invocation;
+  if (hook === "connect") return onConnect(session, invocation);
+  if (hook === "message") return onMessage(session, invocation);
+  if (hook === "close") return onClose(session, invocation);
+  if (request.method === WAKE) return session.background.wake();
+  if (request.method === ALARM) return session.instance().then((instance) => session.alarm.fire(request.body, (info) => instance.alarm(info)));
+  return answerCall(session, request.method, request.body);
+}
+
+/** @param {Invocation} invocation */
+function expectEvent({ from, request, isResident }) {
+  if (from === "" && request.method !== "fetch" && request.method !== "rpc") {
+    // The node recognizes this wording, and keeps the instance.
+    throw new Invalid(`there is no method ${JSON.stringify(request.method)}: key. Call a Durable Object through its Worker`);
+  }
+  if (!isResident) throw new Failed("Durable Objects need resident instances: deploy the directory of the Wrangler file, not this component");
+}
+
+/** @param {Record<string, import("./session.js").ObjectClass>} exported */
+export function serveObjects(exported) {
+  const classes = new Map(Object.entries(exported));
+  for (const [name, Class] of classes) {
+    if (typeof Class !== "function") throw new TypeError(`the export ${name} is not a class`);
+    // The bundler renames some classes, but libraries derive routes from their names.
+    if (Class.name.replace(/^_|\d+$/g, "") === name.replace(/\d+$/, "")) Object.defineProperty(Class, "name", { value: name });
+  }
+  /** @type {Session | undefined} */
+  let resident;
+
+  /** @param {Invocation} invocation */
+  async function handle(invocation) {
+    const { hook, from, request } = invocation;
+    if (hook === "authorize") return { headers: acceptHeaders(invocation), body: NO_BYTES };
+    if (request.method === "key") {
+      const { className, suffix } = parseKey(classes, request.key);
+      return { headers: [], body: encode(`${keyOf(idFromName(className, suffix))}\n`) };
+    }
+    expectEvent(invocation);
+    const session = (resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined));
+    try {
+      return { headers: [], body: (await session.run(() => runEvent(session, invocation))) ?? NO_BYTES };
+    } catch (error) {
+      resident = undefined;
+      // A trap makes the node retry a timer or a close hook. A rejection gives a caller the message.
+      if (from !== "") throw error;
+      report("the object was reset", error);
+      throw new Failed(`the object was reset: ${error}`);
+    }
+  }
+
+  return {
+    /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
+    handle: (request) => handle(new Invocation(request)).catch(fail),
+  };
+}

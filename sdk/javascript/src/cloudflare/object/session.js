@@ -1,0 +1,89 @@
+// One object in its resident instance.
+
+import { Background } from "../../class/background.js";
+import { state } from "../../state.js";
+import { env } from "../bindings.js";
+import { DurableObjectId } from "../id.js";
+import { Alarm } from "../storage/alarm.js";
+import { SocketRegistry } from "./sockets.js";
+import { DurableObjectState } from "./state.js";
+
+/** @typedef {Record<string, any>} Instance */
+/** @typedef {new (ctx: DurableObjectState, env: unknown) => Instance} ObjectClass */
+
+/** The state value with the name, which alarms, socket events and operators cannot derive from the ID. */
+const NAME = "name";
+
+export class Session {
+  alarm = new Alarm();
+  background = new Background();
+  #Class;
+  /** @type {Instance | undefined} */
+  #instance;
+  #storedName = state.getText(NAME);
+  /** @type {Promise<unknown>[]} */
+  #extensions = [];
+  #backgroundHooks = { onReset: () => this.sockets.closeAll() };
+
+  /**
+   * @param {ObjectClass} Class
+   * @param {string} key
+   * @param {string | undefined} connectingId
+   */
+  constructor(Class, key, connectingId) {
+    const [className = "", digits = ""] = key.split("/");
+    this.#Class = Class;
+    this.id = new DurableObjectId(className, digits, this.#storedName);
+    this.sockets = new SocketRegistry(connectingId);
+  }
+
+  /** Runs with each write, so that an object that is only read stays absent. */
+  storeName = () => {
+    if (this.id.name === this.#storedName) return;
+    state.set(NAME, this.id.name, undefined);
+    this.#storedName = this.id.name;
+  };
+
+  get lacksAlarmHandler() {
+    return this.#instance !== undefined && typeof this.#instance.alarm !== "function";
+  }
+
+  /**
+   * Returns the instance of the class, and constructs it on first use.
+   *
+   * @param {string} [name] The name by which the caller has addressed the object.
+   */
+  async instance(name) {
+    this.id.name ??= name;
+    this.#instance ??= new this.#Class(new DurableObjectState(this), env);
+    if (this.#extensions.length > 0) await this.#awaitExtensions();
+    return this.#instance;
+  }
+
+  /**
+   * Keeps the call open until a task has finished. If the task fails, so does the call, which resets the object.
+   *
+   * @param {Promise<unknown>} task
+   */
+  extendCall(task) {
+    this.#extensions.push(task);
+  }
+
+  async #awaitExtensions() {
+    while (this.#extensions.length > 0) await Promise.all(this.#extensions.splice(0));
+  }
+
+  /**
+   * Runs an event, together with the background work that belongs to its call.
+   *
+   * @template T
+   * @param {() => Promise<T>} event
+   */
+  async run(event) {
+    const result = await this.background.run(this.#backgroundHooks, event);
+    while (this.#extensions.length > 0) await this.background.run(this.#backgroundHooks, () => this.#awaitExtensions());
+    this.alarm.flush();
+    this.sockets.flush();
+    return result;
+  }
+}

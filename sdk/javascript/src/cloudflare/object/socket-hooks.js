@@ -1,0 +1,110 @@
+// Converts the node's socket hooks to the events of a Durable Object.
+
+import { report } from "../../mistake.js";
+import * as host from "../../sockets.js";
+import { decode } from "../../utf8.js";
+import { Blob } from "../../web/blob.js";
+import { MessageEvent } from "../../web/event-types.js";
+import { unsupported } from "../unsupported.js";
+import { CloseEvent, READY_STATES, REASON_BYTES_MAX, stateOf } from "../websocket.js";
+import { readBody } from "../wire.js";
+import { fetchFrom } from "./calls.js";
+
+/** @import { Invocation } from "../../class/invocation.js" */
+/** @import { WebSocket } from "../websocket.js" */
+/** @import { Session } from "./session.js" */
+
+const PROTOCOL = "sec-websocket-protocol";
+/** A rejected socket closes with this code plus the response's status. */
+const REJECTION_BASE = 4000;
+/** The node does not report the client's code. */
+const NO_STATUS = 1005;
+
+/** @type {(invocation: Invocation) => import("../wire.js").RequestHead & { protocol?: string }} */
+const handshakeOf = (invocation) => JSON.parse(invocation.params.handshake ?? "");
+
+/** @param {Invocation} invocation */
+export const socketIdOf = (invocation) => invocation.from.slice("socket ".length);
+
+/**
+ * Returns the headers that accept a socket. The Worker has authorized it, and a query must not construct the class.
+ *
+ * @param {Invocation} invocation
+ */
+export function acceptHeaders(invocation) {
+  const { protocol } = handshakeOf(invocation);
+  return [["shardloom-socket", "hooks"], ...(protocol ? [[PROTOCOL, protocol]] : [])];
+}
+
+/** @type {(session: Session, invocation: Invocation) => Promise<void>} */
+export async function onConnect(session, invocation) {
+  const id = socketIdOf(invocation);
+  const handshake = handshakeOf(invocation);
+  const instance = await session.instance(handshake.name);
+  try {
+    const response = await fetchFrom(instance, handshake, null);
+    if (response.status !== 101) {
+      const body = (await readBody(response)) ?? new Uint8Array();
+      return host.close(id, REJECTION_BASE + response.status, decode(body.subarray(0, REASON_BYTES_MAX)));
+    }
+    const socket = stateOf(Reflect.get(response, "webSocket")).peer;
+    if (!socket || !stateOf(socket).isAccepted) throw unsupported("accepting a WebSocket after its response", "accept the other end of the pair first");
+    session.storeName();
+    session.sockets.bind(id, socket);
+    const protocol = response.headers.get(PROTOCOL) ?? handshake.protocol;
+    if (protocol !== handshake.protocol) throw unsupported(`selecting the subprotocol ${protocol} in an object`, "offer it first, or set it on the Worker's response");
+  } catch (error) {
+    report("uncaught exception", error);
+    host.close(id, 1011, "the object's fetch handler failed");
+  }
+}
+
+/** @type {(session: Session, invocation: Invocation) => Promise<void>} */
+export async function onMessage(session, invocation) {
+  const socket = session.sockets.find(socketIdOf(invocation));
+  // A new instance may have closed the socket in this call.
+  if (socket?.readyState !== READY_STATES.OPEN) return;
+  const { body } = invocation.request;
+  const data = invocation.header("shardloom-frame") === "binary" ? body.slice().buffer : decode(body);
+  const { record, connection } = stateOf(socket);
+  if (record.tags === undefined) {
+    const isBlob = typeof data !== "string" && socket.binaryType === "blob";
+    return dispatch(socket, new MessageEvent("message", { data: isBlob ? new Blob([data]) : data }));
+  }
+  const { autoResponse } = session.sockets;
+  if (!autoResponse || data !== autoResponse.request) return runHandler(session, "webSocketMessage", [socket, data]);
+  record.autoResponseAt = Date.now();
+  connection?.save();
+  connection?.send(autoResponse.response);
+}
+
+/** @type {(session: Session, invocation: Invocation) => Promise<void>} */
+export async function onClose(session, invocation) {
+  const id = socketIdOf(invocation);
+  const socket = session.sockets.find(id);
+  if (socket === undefined) return;
+  const state = stateOf(socket);
+  // A constructor that restores its sessions from `getWebSockets` must still see this one.
+  await session.instance();
+  state.readyState = READY_STATES.CLOSED;
+  if (state.record.tags) await runHandler(session, "webSocketClose", [socket, NO_STATUS, "", true]);
+  else dispatch(socket, new CloseEvent("close", { code: NO_STATUS, wasClean: true }));
+  session.sockets.remove(id);
+}
+
+/** @type {(session: Session, name: string, args: unknown[]) => Promise<void>} */
+async function runHandler(session, name, args) {
+  const instance = await session.instance();
+  try {
+    await instance[name]?.(...args);
+  } catch (error) {
+    report(`uncaught exception in ${name}`, error);
+  }
+}
+
+/** @type {(socket: WebSocket, event: import("../../web/events.js").Event) => void} */
+function dispatch(socket, event) {
+  const attribute = Reflect.get(socket, `on${event.type}`);
+  if (typeof attribute === "function") socket.addEventListener(event.type, attribute.bind(socket), { once: true });
+  socket.dispatchEvent(event);
+}

@@ -1,0 +1,112 @@
+// The sockets of an object. Their records are state values, because the node's own attachments hold only 2 KiB.
+
+import * as host from "../../sockets.js";
+import { state } from "../../state.js";
+import { setInterval } from "../../web/timeouts.js";
+import { INTERNAL } from "../../web/webidl.js";
+import { READY_STATES, WebSocket, stateOf } from "../websocket.js";
+
+const AUTO_RESPONSE = "auto-response";
+/** Any pending timeout keeps the instance, so the period only has to be long. */
+const KEEP_ALIVE_MS = 3_600_000;
+
+/** @param {string} id */
+const recordKey = (id) => `socket/${id}`;
+
+/** @param {string} id */
+const askToReconnect = (id) => host.close(id, 1012, "the object has restarted");
+
+export class SocketRegistry {
+  /** @type {Map<string, WebSocket>} The sockets whose close hook has not run, by the node's ID. */
+  #sockets = new Map();
+  /** @type {Set<WebSocket>} Sockets that this call has accepted, but has not yet returned in a response. */
+  #unbound = new Set();
+  /** @type {Set<string>} The sockets without hibernation, whose listeners exist only in this instance. */
+  #listening = new Set();
+  /** @type {import("../../web/timeouts.js").Timeout | undefined} */
+  #keepAlive;
+  #storedAutoResponse = state.getText(AUTO_RESPONSE);
+  /** @type {{ request: string, response: string } | undefined} */
+  autoResponse = this.#storedAutoResponse && JSON.parse(this.#storedAutoResponse);
+
+  /**
+   * Restores the hibernating sockets of an earlier instance, and closes its others.
+   *
+   * @param {string | undefined} connectingId The socket whose `connect` hook is running.
+   */
+  constructor(connectingId) {
+    for (const { id } of host.all()) {
+      if (id !== connectingId && this.find(id) === undefined) askToReconnect(id);
+    }
+  }
+
+  /** @param {string} id */
+  find(id) {
+    if (this.#sockets.has(id)) return this.#sockets.get(id);
+    const record = state.getJson(recordKey(id));
+    if (record === undefined) return undefined;
+    const socket = new WebSocket(INTERNAL);
+    Object.assign(stateOf(socket), { record, isAccepted: true });
+    this.#register(id, socket);
+    return socket;
+  }
+
+  /** Lists the open sockets, newest first as on workerd. */
+  list() {
+    return [...this.#sockets.values(), ...this.#unbound].filter((socket) => socket.readyState === READY_STATES.OPEN).reverse();
+  }
+
+  /** @param {WebSocket} socket */
+  addUnbound(socket) {
+    this.#unbound.add(socket);
+  }
+
+  /** @type {(id: string, socket: WebSocket) => void} */
+  bind(id, socket) {
+    this.#unbound.delete(socket);
+    this.#register(id, socket);
+    const { record, connection } = stateOf(socket);
+    if (record.tags) return connection?.save();
+    this.#listening.add(id);
+    this.#keepAlive ??= setInterval(() => {}, KEEP_ALIVE_MS);
+  }
+
+  /** @type {(id: string, socket: WebSocket) => void} */
+  #register(id, socket) {
+    const { record } = stateOf(socket);
+    this.#sockets.set(id, socket);
+    stateOf(socket).bind({
+      send: (data) => host.send(id, data),
+      close: (code, reason) => host.close(id, code, reason),
+      save: () => {
+        if (record.tags && this.#sockets.has(id)) state.setJson(recordKey(id), record);
+      },
+    });
+  }
+
+  /** @param {string} id */
+  remove(id) {
+    this.#sockets.delete(id);
+    if (!this.#listening.delete(id)) state.delete(recordKey(id));
+    if (this.#listening.size > 0) return;
+    this.#keepAlive?.close();
+    this.#keepAlive = undefined;
+  }
+
+  /** Makes all clients reconnect, so that they send the edits that a lost instance had not saved. */
+  closeAll() {
+    for (const [id, socket] of this.#sockets) {
+      stateOf(socket).readyState = READY_STATES.CLOSED;
+      askToReconnect(id);
+    }
+  }
+
+  flush() {
+    this.#unbound.clear();
+    const autoResponse = this.#sockets.size > 0 && this.autoResponse ? JSON.stringify(this.autoResponse) : undefined;
+    if (autoResponse === this.#storedAutoResponse) return;
+    if (autoResponse === undefined) state.delete(AUTO_RESPONSE);
+    else state.set(AUTO_RESPONSE, autoResponse, undefined);
+    this.#storedAutoResponse = autoResponse;
+  }
+}

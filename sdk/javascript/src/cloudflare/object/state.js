@@ -1,0 +1,100 @@
+// `DurableObjectState`, the `ctx` of an object.
+
+import { exports } from "../bindings.js";
+import { waitUntil } from "../request-scope.js";
+import { DurableObjectStorage } from "../storage/index.js";
+import { unsupported, unsupportedObject } from "../unsupported.js";
+import { WebSocketRequestResponsePair, stateOf } from "../websocket.js";
+
+/** @import { WebSocket } from "../websocket.js" */
+
+/** Cloudflare's limits. */
+const TAGS_MAX = 10;
+const TAG_LENGTH_MAX = 256;
+
+export class DurableObjectState {
+  #session;
+  exports = exports;
+  props = {};
+  facets = unsupportedObject("ctx.facets");
+
+  /** @param {import("./session.js").Session} session */
+  constructor(session) {
+    this.#session = session;
+    this.id = session.id;
+    this.storage = new DurableObjectStorage(session);
+  }
+
+  /** @param {unknown} task */
+  waitUntil(task) {
+    waitUntil(task);
+  }
+
+  /** @param {() => unknown} callback */
+  blockConcurrencyWhile(callback) {
+    // The callback starts later, so that it sees the fields that the rest of a constructor sets.
+    const result = Promise.resolve().then(() => callback());
+    this.#session.extendCall(result);
+    return result;
+  }
+
+  /**
+   * @param {WebSocket} socket
+   * @param {string[]} tags
+   */
+  acceptWebSocket(socket, tags = []) {
+    const state = stateOf(socket);
+    if (state.isAccepted) throw new Error("Cannot call `acceptWebSocket()` if the WebSocket was already accepted via `accept()`");
+    const distinct = [...new Set(tags.map(String))];
+    if (distinct.length > TAGS_MAX) throw new Error(`a Hibernatable WebSocket cannot have more than ${TAGS_MAX} tags`);
+    const long = distinct.find((tag) => tag.length > TAG_LENGTH_MAX);
+    if (long) throw new Error(`"${long}" is longer than the max tag length (${TAG_LENGTH_MAX} characters).`);
+    state.accept();
+    state.record.tags = distinct;
+    this.#session.sockets.addUnbound(socket);
+  }
+
+  /** @param {string} [tag] */
+  getWebSockets(tag) {
+    return this.#session.sockets.list().filter((socket) => {
+      const { tags } = stateOf(socket).record;
+      return tags !== undefined && (tag === undefined || tags.includes(`${tag}`));
+    });
+  }
+
+  /** @param {WebSocket} socket */
+  getTags(socket) {
+    const { tags } = stateOf(socket).record;
+    if (tags === undefined) throw new Error("you must call 'acceptWebSocket()' before attempting to access the tags of a WebSocket.");
+    return [...tags];
+  }
+
+  /** @param {WebSocketRequestResponsePair} [pair] */
+  setWebSocketAutoResponse(pair) {
+    this.#session.sockets.autoResponse = pair;
+  }
+
+  getWebSocketAutoResponse() {
+    const pair = this.#session.sockets.autoResponse;
+    return pair ? new WebSocketRequestResponsePair(pair.request, pair.response) : null;
+  }
+
+  /** @param {WebSocket} socket */
+  getWebSocketAutoResponseTimestamp(socket) {
+    const time = stateOf(socket).record.autoResponseAt;
+    return time === undefined ? null : new Date(time);
+  }
+
+  /** @param {number} [milliseconds] */
+  setHibernatableWebSocketEventTimeout(milliseconds) {
+    if (milliseconds) throw unsupported("setHibernatableWebSocketEventTimeout", "set `timeout` in shardloom.toml");
+  }
+
+  getHibernatableWebSocketEventTimeout() {
+    return null;
+  }
+
+  abort() {
+    throw unsupported("ctx.abort");
+  }
+}

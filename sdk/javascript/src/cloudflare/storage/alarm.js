@@ -1,0 +1,66 @@
+// The object's alarm, as one timer. A change stays in memory until the call ends, so that a transaction can undo it.
+
+import { report } from "../../mistake.js";
+import * as timers from "../../timers.js";
+import { decode } from "../../utf8.js";
+
+/** The name and the method of the timer. */
+export const ALARM = "alarm";
+/** Cloudflare's documented schedule: up to six retries, with a delay that doubles. */
+const RETRIES_MAX = 6;
+const FIRST_RETRY_MS = 2000;
+
+/** @typedef {{ scheduledTime: number, retryCount: number }} Attempt The body of the timer. */
+
+/** @type {(body: Uint8Array) => Attempt} */
+const attemptOf = (body) => JSON.parse(decode(body) ?? "");
+
+export class Alarm {
+  /** @type {number | null | undefined} The time that this call has set, or null if it has deleted the alarm. */
+  change;
+  #isRunning = false;
+
+  get() {
+    if (this.change !== undefined) return this.change;
+    if (this.#isRunning) return null;
+    // A dead letter has no due time. Programs set a new alarm only if they see none.
+    const timer = timers.all().find(({ name, dueAt }) => name === ALARM && dueAt !== undefined);
+    return timer ? attemptOf(timer.body).scheduledTime : null;
+  }
+
+  /** @param {number | Date} when */
+  set(when) {
+    const time = new Date(Number(when)).getTime();
+    if (Number.isNaN(time)) throw new TypeError("The value cannot be converted because it is not a valid Date.");
+    if (time <= 0) throw new TypeError("setAlarm() cannot be called with an alarm time <= 0");
+    this.change = Math.max(time, Date.now());
+  }
+
+  /**
+   * Runs the handler in the timer's call. If it throws, its writes commit and the timer is set again.
+   *
+   * @param {Uint8Array} body
+   * @param {(info: Attempt & { isRetry: boolean }) => unknown} handler
+   */
+  async fire(body, handler) {
+    const { scheduledTime, retryCount } = attemptOf(body);
+    // The constructor may have deleted or postponed the alarm.
+    if (this.change === null || (this.change ?? 0) > Date.now()) return;
+    this.change = undefined;
+    this.#isRunning = true;
+    try {
+      await handler({ scheduledTime, retryCount, isRetry: retryCount > 0 });
+    } catch (error) {
+      if (retryCount === RETRIES_MAX) return report(`the alarm was dropped after ${RETRIES_MAX} retries`, error);
+      report("the alarm handler failed", error);
+      timers.set(ALARM, { after: FIRST_RETRY_MS * 2 ** retryCount }, ALARM, JSON.stringify({ scheduledTime, retryCount: retryCount + 1 }));
+    }
+  }
+
+  flush() {
+    if (this.change === null) timers.cancel(ALARM);
+    else if (this.change !== undefined) timers.set(ALARM, { at: this.change }, ALARM, JSON.stringify({ scheduledTime: this.change, retryCount: 0 }));
+    this.change = undefined;
+    this.#isRunning = false;
+  }
+}

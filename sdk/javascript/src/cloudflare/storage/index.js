@@ -1,0 +1,169 @@
+// `ctx.storage` and its transactions. Options such as `noCache` only relax guarantees, so they need no implementation.
+
+/// <reference path="../manifest.d.ts" />
+
+import { inTransaction } from "shardloom:shard/sql@0.1.0";
+import manifest from "shardloom-cloudflare/manifest";
+
+import { context, owningCall } from "../../context.js";
+import { runTransaction } from "../../sql/transaction.js";
+import { unsupported } from "../unsupported.js";
+import { atomically, dropSchema, run } from "./database.js";
+import { KeyValueStorage, entriesOf } from "./key-value.js";
+import { SqlStorage } from "./sql.js";
+
+/** @import { Session } from "../object/session.js" */
+
+const USE_HISTORY = "use `shardloom history` and `shardloom restore`";
+/** Thrown to end the savepoint of a transaction that has called `rollback`. */
+const ROLLBACK = Symbol("rollback");
+
+/** The methods that the storage shares with its transactions. */
+class Operations {
+  #session;
+  #values;
+  #expectUsable;
+
+  /**
+   * @param {Session} session
+   * @param {(method: string) => void} [expectUsable]
+   */
+  constructor(session, expectUsable) {
+    this.#session = session;
+    this.#values = new KeyValueStorage(session.storeName);
+    this.#expectUsable = expectUsable;
+  }
+
+  /** @param {string | string[]} keys */
+  async get(keys) {
+    this.#expectUsable?.("get");
+    if (!Array.isArray(keys)) return this.#values.get(keys);
+    return new Map(entriesOf(keys));
+  }
+
+  /** @param {import("./key-value.js").ListOptions} [options] */
+  async list(options) {
+    this.#expectUsable?.("list");
+    return new Map(this.#values.list(options));
+  }
+
+  /**
+   * @param {string | Record<string, unknown>} key
+   * @param {unknown} [value]
+   */
+  async put(key, value) {
+    this.#expectUsable?.("put");
+    if (typeof key === "object" && key !== null) {
+      const entries = Object.entries(key).filter((entry) => entry[1] !== undefined);
+      return atomically(() => entries.forEach((entry) => this.#values.put(...entry)));
+    }
+    if (value === undefined) throw new TypeError("put() called with undefined value.");
+    this.#values.put(key, value);
+  }
+
+  /** @param {string | string[]} keys */
+  async delete(keys) {
+    this.#expectUsable?.("delete");
+    return Array.isArray(keys) ? keys.filter((key) => this.#values.delete(key)).length : this.#values.delete(keys);
+  }
+
+  async getAlarm() {
+    this.#expectUsable?.("getAlarm");
+    return this.#session.alarm.get();
+  }
+
+  /** @param {number | Date} time */
+  async setAlarm(time) {
+    this.#expectUsable?.("setAlarm");
+    if (this.#session.lacksAlarmHandler) throw new TypeError("Your Durable Object class must have an alarm() handler in order to call setAlarm()");
+    this.#session.alarm.set(time);
+    this.#session.storeName();
+  }
+
+  async deleteAlarm() {
+    this.#expectUsable?.("deleteAlarm");
+    this.#session.alarm.change = null;
+  }
+}
+
+/** @type {(session: Session, body: (transaction: Operations) => unknown) => Promise<unknown>} */
+async function transact(session, body) {
+  const alarmBefore = session.alarm.change;
+  let isRolledBack = false;
+  let hasEnded = false;
+  let result;
+  const transaction = new Operations(session, (method) => {
+    if (isRolledBack) throw new Error(`Cannot ${method}() on rolled back transaction`);
+    if (hasEnded) throw new Error(`Cannot call ${method}() on transaction that has already committed: did you move \`txn\` outside of the closure?`);
+  });
+  const rollback = () => void (isRolledBack = true);
+  try {
+    await runTransaction(async () => {
+      result = await body(Object.assign(transaction, { rollback }));
+      if (isRolledBack) throw ROLLBACK;
+    }, run);
+  } catch (error) {
+    session.alarm.change = alarmBefore;
+    if (error !== ROLLBACK) throw error;
+  } finally {
+    hasEnded = true;
+  }
+  return result;
+}
+
+export class DurableObjectStorage extends Operations {
+  #session;
+  /** @type {Promise<unknown>} */
+  #lastTransaction = Promise.resolve();
+
+  /** @param {Session} session */
+  constructor(session) {
+    super(session);
+    this.#session = session;
+    this.kv = new KeyValueStorage(session.storeName);
+    this.sql = new SqlStorage(session.storeName);
+  }
+
+  /** @param {(transaction: Operations) => unknown} body */
+  transaction(body) {
+    const isNested = owningCall()?.savepoints?.some((open) => open === context.current.savepoint);
+    if (isNested) return transact(this.#session, body);
+    const result = this.#lastTransaction.then(() => transact(this.#session, body));
+    this.#lastTransaction = result.catch(() => {});
+    this.#session.extendCall(this.#lastTransaction);
+    // A derived promise is still reported if nothing handles its rejection.
+    return result.then();
+  }
+
+  /** @param {() => unknown} body */
+  transactionSync(body) {
+    const alarmBefore = this.#session.alarm.change;
+    try {
+      return atomically(body);
+    } catch (error) {
+      this.#session.alarm.change = alarmBefore;
+      throw error;
+    }
+  }
+
+  async deleteAll() {
+    if (inTransaction()) throw new Error("Cannot call deleteAll() within a transaction");
+    atomically(dropSchema);
+    if (manifest.compatibility.deleteAllDeletesAlarm) this.#session.alarm.change = null;
+  }
+
+  /** Writes become durable when the call ends, before its reply and frames leave. */
+  async sync() {}
+
+  async getCurrentBookmark() {
+    throw unsupported("getCurrentBookmark", USE_HISTORY);
+  }
+
+  async getBookmarkForTime() {
+    throw unsupported("getBookmarkForTime", USE_HISTORY);
+  }
+
+  async onNextSessionRestoreBookmark() {
+    throw unsupported("onNextSessionRestoreBookmark", USE_HISTORY);
+  }
+}

@@ -1,0 +1,85 @@
+// `ctx.storage.kv`. The values are in a table, so that one savepoint covers them and the program's own SQL.
+
+import { encode } from "../../utf8.js";
+import { deserialize, serialize } from "../serialization.js";
+import { run } from "./database.js";
+
+/** @typedef {{ start?: string, startAfter?: string, end?: string, prefix?: string, reverse?: boolean, limit?: number }} ListOptions */
+
+const CREATE = "CREATE TABLE _cf_KV (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID";
+const UPSERT = "INSERT INTO _cf_KV VALUES (?, ?) ON CONFLICT DO UPDATE SET value = excluded.value";
+
+/**
+ * Returns undefined if the table does not exist. The first write creates it, so that a read stores nothing.
+ *
+ * @param {string} statement
+ * @param {unknown[]} parameters
+ */
+function runIfCreated(statement, parameters) {
+  try {
+    return run(statement, parameters);
+  } catch (error) {
+    if (error instanceof Error && error.message.startsWith("no such table: _cf_KV")) return undefined;
+    throw error;
+  }
+}
+
+/** @type {(clauses: string, parameters: unknown[]) => [string, unknown][]} */
+function select(clauses, parameters) {
+  const rows = runIfCreated(`SELECT key, value FROM _cf_KV ${clauses}`, parameters)?.rows ?? [];
+  return rows.map(([key, value]) => [String(key?.val), deserialize(String(value?.val))]);
+}
+
+/** @param {string[]} keys */
+export const entriesOf = (keys) => select(`WHERE key IN (${keys.map(() => "?")}) ORDER BY key`, keys.map(String));
+
+export class KeyValueStorage {
+  #onWrite;
+
+  /** @param {() => void} onWrite */
+  constructor(onWrite) {
+    this.#onWrite = onWrite;
+  }
+
+  /** @param {string} key */
+  get(key) {
+    const text = runIfCreated("SELECT value FROM _cf_KV WHERE key = ?", [`${key}`])?.rows[0]?.[0]?.val;
+    return text === undefined ? undefined : deserialize(String(text));
+  }
+
+  /**
+   * @param {string} key
+   * @param {unknown} value
+   */
+  put(key, value) {
+    const row = [`${key}`, serialize(value)];
+    this.#onWrite();
+    if (runIfCreated(UPSERT, row)) return;
+    run(CREATE);
+    run(UPSERT, row);
+  }
+
+  /** @param {string} key */
+  delete(key) {
+    return runIfCreated("DELETE FROM _cf_KV WHERE key = ?", [`${key}`])?.changes === 1n;
+  }
+
+  /**
+   * @param {ListOptions} options
+   * @returns {IterableIterator<[string, unknown]>}
+   */
+  list({ start, startAfter, end, prefix, reverse, limit } = {}) {
+    if (start !== undefined && startAfter !== undefined) throw new TypeError("list() cannot be called with both start and startAfter values.");
+    if (limit !== undefined && !(limit >= 1)) throw new TypeError("List limit must be positive.");
+    /** @type {[string, string | Uint8Array][]} */
+    const bounds = [];
+    if (start !== undefined) bounds.push(["key >= ?", `${start}`]);
+    if (startAfter !== undefined) bounds.push(["key > ?", `${startAfter}`]);
+    if (end !== undefined) bounds.push(["key < ?", `${end}`]);
+    // UTF-8 has no byte 0xff, so every key with the prefix sorts before this bound.
+    if (prefix !== undefined) bounds.push(["key >= ?", `${prefix}`], ["key < CAST(? AS TEXT)", Uint8Array.of(...encode(`${prefix}`), 0xff)]);
+    const condition = bounds.map(([comparison]) => comparison).join(" AND ") || "true";
+    const parameters = [...bounds.map(([, value]) => value), limit ?? -1];
+    return select(`WHERE ${condition} ORDER BY key ${reverse ? "DESC" : "ASC"} LIMIT CAST(? AS INTEGER)`, parameters).values();
+  }
+}

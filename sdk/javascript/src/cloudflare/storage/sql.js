@@ -1,0 +1,105 @@
+// `ctx.storage.sql`.
+
+import { fromColumn, run } from "./database.js";
+
+/** @import { ResultSet } from "shardloom:shard/sql@0.1.0" */
+
+const TRANSACTION_CONTROL = /^\s*(begin|commit|end|rollback|savepoint|release)\b/i;
+
+class RawCursor {
+  #rows;
+
+  /** @param {Iterator<ResultSet["rows"][number]>} rows */
+  constructor(rows) {
+    this.#rows = rows;
+  }
+
+  /** @returns {{ done: boolean, value?: unknown[] }} */
+  next() {
+    const row = this.#rows.next();
+    return row.done ? { done: true } : { done: false, value: row.value.map(fromColumn) };
+  }
+
+  static {
+    // This adds the iterator helpers, such as `toArray`.
+    Object.setPrototypeOf(this.prototype, Reflect.get(globalThis, "Iterator").prototype);
+  }
+}
+
+class Cursor {
+  #result;
+  #raw;
+
+  /** @param {ResultSet} result */
+  constructor(result) {
+    this.#result = result;
+    this.#raw = new RawCursor(result.rows.values());
+  }
+
+  get columnNames() {
+    return this.#result.columns;
+  }
+
+  /** The host does not count scanned rows, so this is the size of the result. */
+  get rowsRead() {
+    return this.#result.rows.length;
+  }
+
+  get rowsWritten() {
+    return Number(this.#result.changes);
+  }
+
+  raw() {
+    return this.#raw;
+  }
+
+  next() {
+    const { value: values } = this.#raw.next();
+    if (values === undefined) return { done: true };
+    const { columns } = this.#result;
+    /** @type {Record<string, unknown>} */
+    const row = {};
+    for (let index = 0; index < columns.length; index++) row[/** @type {string} */ (columns[index])] = values[index];
+    return { done: false, value: row };
+  }
+
+  toArray() {
+    return [...this];
+  }
+
+  one() {
+    const rows = this.toArray();
+    if (rows.length !== 1) throw new Error(`Expected exactly one result from SQL query, but got ${rows.length === 0 ? "no" : "multiple"} results.`);
+    return rows[0];
+  }
+
+  [Symbol.iterator]() {
+    return this;
+  }
+}
+
+export class SqlStorage {
+  #onWrite;
+
+  /** @param {() => void} onWrite */
+  constructor(onWrite) {
+    this.#onWrite = onWrite;
+  }
+
+  /**
+   * @param {string} statement
+   * @param {unknown[]} parameters
+   */
+  exec(statement, ...parameters) {
+    if (TRANSACTION_CONTROL.test(statement)) {
+      throw new Error("To execute a transaction, please use the state.storage.transaction() or state.storage.transactionSync() APIs instead of the SQL BEGIN TRANSACTION or SAVEPOINT statements.");
+    }
+    const result = run(`${statement}`, parameters);
+    if (result.columns.length === 0 || result.changes > 0n) this.#onWrite();
+    return new Cursor(result);
+  }
+
+  get databaseSize() {
+    return Number(run("SELECT (page_count - freelist_count) * page_size FROM pragma_page_count, pragma_freelist_count, pragma_page_size").rows[0]?.[0]?.val);
+  }
+}

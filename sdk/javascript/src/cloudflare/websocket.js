@@ -1,0 +1,178 @@
+// `WebSocket` and its companions. A socket buffers its output until `object/sockets.js` binds it to a client.
+
+/// <reference path="./manifest.d.ts" />
+
+import manifest from "shardloom-cloudflare/manifest";
+
+import { encode } from "../utf8.js";
+import { Event, EventTarget } from "../web/events.js";
+import { INTERNAL, viewOf } from "../web/webidl.js";
+import { deserialize, serialize } from "./serialization.js";
+import { unsupported } from "./unsupported.js";
+
+export const READY_STATES = { CONNECTING: 0, OPEN: 1, CLOSING: 2, CLOSED: 3 };
+/** Cloudflare allows 16 KiB in V8's encoding. JSON can take several times as much for the same value. */
+const ATTACHMENT_LENGTH_MAX = 64 * 1024;
+/** The limit of RFC 6455. */
+export const REASON_BYTES_MAX = 123;
+
+/**
+ * The part of a socket that outlives the instance.
+ *
+ * @typedef {object} SocketRecord
+ * @property {string[]} [tags] Present if the socket uses the hibernation API.
+ * @property {string} [attachment]
+ * @property {number} [autoResponseAt]
+ */
+
+/**
+ * @typedef {object} Connection
+ * @property {(data: string | Uint8Array) => void} send
+ * @property {(code: number, reason: string) => void} close
+ * @property {() => void} save Stores the record.
+ */
+
+/** The internals of a socket. They are separate, because libraries add their own properties to sockets. */
+class SocketState {
+  readyState = READY_STATES.OPEN;
+  isAccepted = false;
+  /** @type {SocketRecord} */
+  record = {};
+  /** @type {WebSocket | undefined} */
+  peer;
+  /** @type {Connection | undefined} */
+  connection;
+  /** @type {((connection: Connection) => void)[]} */
+  #buffered = [];
+
+  /** @param {(connection: Connection) => void} operation */
+  whenBound(operation) {
+    if (this.connection) operation(this.connection);
+    else this.#buffered.push(operation);
+  }
+
+  /** @param {Connection} connection */
+  bind(connection) {
+    this.connection = connection;
+    for (const operation of this.#buffered.splice(0)) operation(connection);
+  }
+
+  accept() {
+    if (this.peer && stateOf(this.peer).isAccepted) throw unsupported("accepting both ends of a WebSocketPair");
+    this.isAccepted = true;
+  }
+}
+
+/** @type {(socket: WebSocket) => SocketState} */
+export let stateOf;
+
+/** @param {number} code */
+const isSendable = (code) => (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014) || (code >= 3000 && code <= 4999);
+
+export class WebSocket extends EventTarget {
+  #state = new SocketState();
+  binaryType = manifest.compatibility.hasBlobMessages ? "blob" : "arraybuffer";
+
+  static {
+    stateOf = (socket) => socket.#state;
+    const constants = Object.entries(READY_STATES).flatMap(([name, value]) => [[name, value], [`READY_STATE_${name}`, value]]);
+    Object.assign(this, Object.fromEntries(constants));
+    Object.assign(this.prototype, Object.fromEntries(constants), { url: null, protocol: "", extensions: "", [Symbol.toStringTag]: "WebSocket" });
+  }
+
+  /** @param {unknown} key */
+  constructor(key) {
+    if (key !== INTERNAL) throw unsupported("outbound WebSockets");
+    super();
+  }
+
+  get readyState() {
+    return this.#state.readyState;
+  }
+
+  accept() {
+    if (this.#state.record.tags) throw new TypeError("Can't accept() WebSocket after enabling hibernation.");
+    this.#state.accept();
+  }
+
+  /** @param {unknown} message */
+  send(message) {
+    if (!this.#state.isAccepted) throw new TypeError("You must call one of accept() or state.acceptWebSocket() on this WebSocket before sending messages.");
+    if (this.readyState === READY_STATES.CLOSING) throw new TypeError("Can't call WebSocket send() after close().");
+    const data = viewOf(message)?.slice() ?? `${message}`;
+    this.#state.whenBound((connection) => connection.send(data));
+  }
+
+  close(code = 1000, reason = "") {
+    // Close handlers commonly pass on the code that they received, which is 1005.
+    if (this.readyState !== READY_STATES.OPEN) return;
+    if (!isSendable(code)) throw new DOMException(`Invalid WebSocket close code: ${code}.`, "InvalidAccessError");
+    if (encode(`${reason}`).length > REASON_BYTES_MAX) throw new DOMException(`WebSocket close reason must not be longer than ${REASON_BYTES_MAX} bytes when UTF-8 encoded.`, "SyntaxError");
+    this.#state.readyState = READY_STATES.CLOSING;
+    this.#state.whenBound((connection) => connection.close(code, `${reason}`));
+  }
+
+  /** @param {unknown} value */
+  serializeAttachment(value) {
+    const attachment = serialize(value);
+    if (attachment.length > ATTACHMENT_LENGTH_MAX) throw new Error(`A WebSocket 'attachment' cannot be larger than ${ATTACHMENT_LENGTH_MAX} characters of JSON.`);
+    this.#state.record.attachment = attachment;
+    this.#state.connection?.save();
+  }
+
+  deserializeAttachment() {
+    return deserialize(this.#state.record.attachment ?? "null");
+  }
+}
+
+/** The socket in the response of `stub.fetch`. The object sees the request only after the Worker has returned it. */
+export class ForwardedSocket extends WebSocket {
+  /**
+   * @param {string} key
+   * @param {import("./wire.js").RequestHead} head
+   */
+  constructor(key, head) {
+    super(INTERNAL);
+    this.key = key;
+    this.head = head;
+  }
+
+  accept() {
+    throw unsupported("WebSockets that end in the Worker", "return the object's response to the client");
+  }
+}
+
+export class WebSocketPair {
+  0 = new WebSocket(INTERNAL);
+  1 = new WebSocket(INTERNAL);
+
+  constructor() {
+    stateOf(this[0]).peer = this[1];
+    stateOf(this[1]).peer = this[0];
+  }
+
+  [Symbol.iterator]() {
+    return [this[0], this[1]].values();
+  }
+}
+
+export class WebSocketRequestResponsePair {
+  /**
+   * @param {string} request
+   * @param {string} response
+   */
+  constructor(request, response) {
+    this.request = `${request}`;
+    this.response = `${response}`;
+  }
+}
+
+export class CloseEvent extends Event {
+  /** @param {string} type */
+  constructor(type, { code = 0, reason = "", wasClean = false } = {}) {
+    super(type);
+    this.code = code;
+    this.reason = reason;
+    this.wasClean = wasClean;
+  }
+}

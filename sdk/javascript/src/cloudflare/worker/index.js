@@ -1,0 +1,53 @@
+// Runs a Worker's default export as a gateway.
+
+import { serveFetch } from "../../fetch.js";
+import { log } from "../../log.js";
+import { report } from "../../mistake.js";
+import { Response } from "../../web/response.js";
+import { env, exports } from "../bindings.js";
+import { enterScope } from "../request-scope.js";
+import { unsupported, unsupportedFunction } from "../unsupported.js";
+import { isUpgrade } from "../upgrade.js";
+import { ForwardedSocket } from "../websocket.js";
+import { callObject, pathOf } from "./inner-call.js";
+
+/** @import { Request } from "../../web/request.js" */
+
+const PROTOCOL = "sec-websocket-protocol";
+const abort = unsupportedFunction("ctx.abort");
+
+/**
+ * Converts a 101 response to the node's instruction to connect the client to the object.
+ *
+ * @param {Request} request
+ * @param {Response} response
+ */
+function forward(request, response) {
+  const socket = Reflect.get(response, "webSocket");
+  if (!(socket instanceof ForwardedSocket)) throw unsupported("WebSockets that end in the Worker", "accept the socket in a Durable Object");
+  if (response.headers.has("set-cookie")) log.warn?.(unsupported("set-cookie in a WebSocket handshake").message);
+  const protocol = response.headers.get(PROTOCOL) ?? request.headers.get(PROTOCOL)?.split(",")[0]?.trim();
+  const handshake = encodeURIComponent(JSON.stringify({ ...socket.head, protocol }));
+  return new Response(null, { status: 204, headers: { "shardloom-forward": `${pathOf(socket.key)}?handshake=${handshake}`, "shardloom-subject": "" } });
+}
+
+/** @param {any} worker An object with a `fetch` method, or a subclass of `WorkerEntrypoint`. */
+export function serveWorker(worker) {
+  const isClass = typeof worker === "function" && typeof worker.prototype?.fetch === "function";
+  if (!isClass && typeof worker?.fetch !== "function") throw new TypeError("the Worker's default export has no fetch handler, and Shardloom supports no other");
+
+  /** @type {(request: Request, env: unknown, context: { waitUntil(task: unknown): void }) => Promise<Response>} */
+  async function respond(request, _env, context) {
+    enterScope({ url: request.url, isUpgrade: isUpgrade(request), waitUntil: context.waitUntil, callObject });
+    const ctx = { ...context, exports, props: {}, abort };
+    try {
+      const response = await (isClass ? new worker(ctx, env).fetch(request) : worker.fetch(request, env, ctx));
+      if (!(response instanceof Response)) throw new TypeError("the Worker's fetch handler did not return a Response");
+      return response.status === 101 ? forward(request, response) : response;
+    } catch (error) {
+      report("uncaught exception", error);
+      return new Response("Internal Server Error", { status: 500 });
+    }
+  }
+  return serveFetch(respond);
+}
