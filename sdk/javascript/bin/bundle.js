@@ -21,6 +21,7 @@ import { SCAN_MODULES, WITHOUT_RANGES, needsRanges } from "./range-scans.js";
 import { textFiles } from "./text-files.js";
 import { wasmFiles } from "./wasm-files.js";
 import { withoutDom } from "./without-dom.js";
+import { wranglerBundling } from "./wrangler/bundling.js";
 
 const HTTP = "wasi:http/types@0.3.0";
 /** This package, whose own packages are those of each handler. */
@@ -95,12 +96,14 @@ const withoutWasi3 = (name) => (name === "wasi:random/random@0.3.0" ? "wasi:rand
  * `isFetch` says whether the module exports `{ fetch }`. If it is undefined, it is inferred from the code.
  */
 export async function survey(handler, minify, isFetch = undefined) {
-  const [source, project] = await Promise.all([realpath(handler), realpath(process.env.SHARDLOOM_PROJECT || ".")]);
+  const wrangler = wranglerBundling(handler);
+  const [source, project] = await Promise.all([realpath(handler), realpath(wrangler?.project || process.env.SHARDLOOM_PROJECT || ".")]);
   const resolvers = isFetch ? [fetchEntry, own(source)] : [own(source)];
+  if (wrangler) resolvers.push(wrangler.plugin);
   const { plain, globals, code } = await withGlobals(resolvers, project);
   if (process.env.SHARDLOOM_PROJECT) refuseStrangers(project, plain.inputs);
   const uses = (path) => plain.used.includes(join(SDK, path));
-  if (isFetch === undefined && seemsToExportFetch(plain.script, uses)) return survey(handler, minify, true);
+  if (isFetch === undefined && !wrangler && seemsToExportFetch(plain.script, uses)) return survey(handler, minify, true);
   // `fetch` imports the types of wasi:http too. A handler that imports them itself is an HTTP component.
   const isHttp = uses("src/wasi-http.js") || (plain.imports.includes(HTTP) && !uses("src/wasi-message.js"));
   const isAsync = isHttp || plain.imports.includes(CLOCK) || ASYNCHRONOUS.test(code) || BACKGROUND.test(code);

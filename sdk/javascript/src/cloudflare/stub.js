@@ -8,6 +8,7 @@ import { Response, asFetched } from "../web/response.js";
 import { isObject } from "../web/webidl.js";
 import { keyOf } from "./id.js";
 import { requestScope } from "./request-scope.js";
+import { encodeValues, valuesOf } from "./rpc-values.js";
 import { unsupported, unsupportedFunction } from "./unsupported.js";
 import { isUpgrade, upgradeResponse } from "./upgrade.js";
 import { ForwardedSocket } from "./websocket.js";
@@ -54,7 +55,8 @@ class Channel {
    * @param {unknown[] | null} args Null to read a property.
    */
   async invoke(member, args) {
-    const { value } = (await this.#send("rpc", encodeMessage({ name: this.#id.name, member, args }))).head;
+    const reply = await this.#send("rpc", encodeValues({ name: this.#id.name, member, isCall: args !== null }, args ?? []));
+    const [value] = valuesOf(reply.head);
     // Callers may declare the result with `using`.
     if (isObject(value)) Object.defineProperty(value, Symbol.dispose, { value: ignore, configurable: true, writable: true });
     return value;
@@ -94,13 +96,15 @@ function remote(read, call) {
     apply: (_target, _this, args) => call(args),
     get(_, name) {
       if (typeof name === "symbol") return name === Symbol.dispose ? ignore : undefined;
-      if (name === "then" || name === "catch" || name === "finally") return (/** @type {[]} */ ...callbacks) => read()[name](...callbacks);
+      if (name === "then" || name === "catch" || name === "finally") {
+        return (/** @type {unknown[]} */ ...callbacks) => Reflect.apply(Promise.prototype[name], read(), callbacks);
+      }
       return remote(async () => (await read())[name], callOnResult);
     },
   });
 }
 
-const STUB_PROTOTYPE = { [Symbol.toStringTag]: "DurableObject", then: undefined, connect: unsupportedFunction("connect() on a stub") };
+const STUB_PROTOTYPE = { [Symbol.toStringTag]: "DurableObject", then: undefined, toJSON: undefined, connect: unsupportedFunction("connect() on a stub") };
 
 /** @param {DurableObjectId} id */
 export function createStub(id) {

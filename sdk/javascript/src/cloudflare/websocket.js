@@ -6,7 +6,7 @@ import manifest from "shardloom-cloudflare/manifest";
 
 import { encode } from "../utf8.js";
 import { Event, EventTarget } from "../web/events.js";
-import { INTERNAL, viewOf } from "../web/webidl.js";
+import { INTERNAL, defineInterface, viewOf } from "../web/webidl.js";
 import { deserialize, serialize } from "./serialization.js";
 import { unsupported } from "./unsupported.js";
 
@@ -21,6 +21,7 @@ export const REASON_BYTES_MAX = 123;
  *
  * @typedef {object} SocketRecord
  * @property {string[]} [tags] Present if the socket uses the hibernation API.
+ * @property {number} [position] Increases in the order in which the object has accepted its sockets.
  * @property {string} [attachment]
  * @property {number} [autoResponseAt]
  */
@@ -36,6 +37,7 @@ export const REASON_BYTES_MAX = 123;
 class SocketState {
   readyState = READY_STATES.OPEN;
   isAccepted = false;
+  hasSentClose = false;
   /** @type {SocketRecord} */
   record = {};
   /** @type {WebSocket | undefined} */
@@ -77,7 +79,8 @@ export class WebSocket extends EventTarget {
     stateOf = (socket) => socket.#state;
     const constants = Object.entries(READY_STATES).flatMap(([name, value]) => [[name, value], [`READY_STATE_${name}`, value]]);
     Object.assign(this, Object.fromEntries(constants));
-    Object.assign(this.prototype, Object.fromEntries(constants), { url: null, protocol: "", extensions: "", [Symbol.toStringTag]: "WebSocket" });
+    Object.assign(this.prototype, Object.fromEntries(constants), { url: null, protocol: "", extensions: "" });
+    defineInterface(this, "WebSocket");
   }
 
   /** @param {unknown} key */
@@ -98,7 +101,7 @@ export class WebSocket extends EventTarget {
   /** @param {unknown} message */
   send(message) {
     if (!this.#state.isAccepted) throw new TypeError("You must call one of accept() or state.acceptWebSocket() on this WebSocket before sending messages.");
-    if (this.readyState === READY_STATES.CLOSING) throw new TypeError("Can't call WebSocket send() after close().");
+    if (this.#state.hasSentClose) throw new TypeError("Can't call WebSocket send() after close().");
     const data = viewOf(message)?.slice() ?? `${message}`;
     this.#state.whenBound((connection) => connection.send(data));
   }
@@ -109,6 +112,7 @@ export class WebSocket extends EventTarget {
     if (!isSendable(code)) throw new DOMException(`Invalid WebSocket close code: ${code}.`, "InvalidAccessError");
     if (encode(`${reason}`).length > REASON_BYTES_MAX) throw new DOMException(`WebSocket close reason must not be longer than ${REASON_BYTES_MAX} bytes when UTF-8 encoded.`, "SyntaxError");
     this.#state.readyState = READY_STATES.CLOSING;
+    this.#state.hasSentClose = true;
     this.#state.whenBound((connection) => connection.close(code, `${reason}`));
   }
 

@@ -6,6 +6,7 @@ import { headersOfPairs, pairsOfHeaders } from "../../web/headers.js";
 import { Request } from "../../web/request.js";
 import { Response } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
+import { encodeValues, valuesOf } from "../rpc-values.js";
 import { unsupported } from "../unsupported.js";
 import { decodeMessage, encodeMessage, readBody } from "../wire.js";
 
@@ -32,8 +33,8 @@ async function encodeResponse(response) {
   return encodeMessage({ status, statusText, headers: pairsOfHeaders(headers) }, await readBody(response));
 }
 
-/** @type {(instance: Instance, call: { member: string, args: unknown[] | null }) => unknown} */
-function invoke(instance, { member, args }) {
+/** @type {(instance: Instance, call: { member: string, isCall: boolean }, args: unknown[]) => unknown} */
+function invoke(instance, { member, isCall }, args) {
   if (!(instance instanceof DurableObject)) {
     throw new TypeError("The receiving Durable Object does not support RPC, because its class was not declared with `extends DurableObject`.");
   }
@@ -42,7 +43,7 @@ function invoke(instance, { member, args }) {
   const isExposed = member in Object.getPrototypeOf(instance) && !(member in Object.prototype);
   if (!isExposed) throw new TypeError(`The RPC receiver does not implement the method "${member}".`);
   const value = Reflect.get(instance, member);
-  if (args === null) return value;
+  if (!isCall) return value;
   if (typeof value !== "function") throw new TypeError(`"${member}" is not a function.`);
   return value.apply(instance, args);
 }
@@ -64,7 +65,7 @@ export async function answerCall(session, method, message) {
   const instance = await session.instance(head.name);
   try {
     if (method === "fetch") return await encodeResponse(await fetchFrom(instance, head, body));
-    return encodeMessage({ value: await invoke(instance, head) });
+    return await encodeValues({}, [await invoke(instance, head, valuesOf(head))]);
   } catch (error) {
     report("uncaught exception", error);
     return encodeError(error);

@@ -1,10 +1,12 @@
 // One object in its resident instance.
 
 import { Background } from "../../class/background.js";
+import { savepointCount } from "../../sql/transaction.js";
 import { state } from "../../state.js";
 import { env } from "../bindings.js";
 import { DurableObjectId } from "../id.js";
 import { Alarm } from "../storage/alarm.js";
+import { isInsideTransaction } from "../storage/database.js";
 import { SocketRegistry } from "./sockets.js";
 import { DurableObjectState } from "./state.js";
 
@@ -17,6 +19,8 @@ const NAME = "name";
 export class Session {
   alarm = new Alarm();
   background = new Background();
+  /** Counts the writes that have become part of a transaction that their code does not belong to. */
+  outsideWrites = 0;
   #Class;
   /** @type {Instance | undefined} */
   #instance;
@@ -37,12 +41,17 @@ export class Session {
     this.sockets = new SocketRegistry(connectingId);
   }
 
-  /** Runs with each write, so that an object that is only read stays absent. */
-  storeName = () => {
+  /** The name is stored with the first write, so that an object that is only read stays absent. */
+  noteWrite = () => {
+    this.countOutsideWrite();
     if (this.id.name === this.#storedName) return;
     state.set(NAME, this.id.name, undefined);
     this.#storedName = this.id.name;
   };
+
+  countOutsideWrite() {
+    if (savepointCount > 0 && !isInsideTransaction()) this.outsideWrites++;
+  }
 
   get lacksAlarmHandler() {
     return this.#instance !== undefined && typeof this.#instance.alarm !== "function";

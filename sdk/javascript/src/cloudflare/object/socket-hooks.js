@@ -49,7 +49,7 @@ export async function onConnect(session, invocation) {
     }
     const socket = stateOf(Reflect.get(response, "webSocket")).peer;
     if (!socket || !stateOf(socket).isAccepted) throw unsupported("accepting a WebSocket after its response", "accept the other end of the pair first");
-    session.storeName();
+    session.noteWrite();
     session.sockets.bind(id, socket);
     const protocol = response.headers.get(PROTOCOL) ?? handshake.protocol;
     if (protocol !== handshake.protocol) throw unsupported(`selecting the subprotocol ${protocol} in an object`, "offer it first, or set it on the Worker's response");
@@ -86,9 +86,10 @@ export async function onClose(session, invocation) {
   const state = stateOf(socket);
   // A constructor that restores its sessions from `getWebSockets` must still see this one.
   await session.instance();
-  state.readyState = READY_STATES.CLOSED;
+  state.readyState = state.record.tags && state.readyState === READY_STATES.OPEN ? READY_STATES.CLOSING : READY_STATES.CLOSED;
   if (state.record.tags) await runHandler(session, "webSocketClose", [socket, NO_STATUS, "", true]);
   else dispatch(socket, new CloseEvent("close", { code: NO_STATUS, wasClean: true }));
+  state.readyState = READY_STATES.CLOSED;
   session.sockets.remove(id);
 }
 

@@ -16,6 +16,9 @@ const recordKey = (id) => `socket/${id}`;
 /** @param {string} id */
 const askToReconnect = (id) => host.close(id, 1012, "the object has restarted");
 
+/** @param {WebSocket} socket */
+const positionOf = (socket) => stateOf(socket).record.position ?? 0;
+
 export class SocketRegistry {
   /** @type {Map<string, WebSocket>} The sockets whose close hook has not run, by the node's ID. */
   #sockets = new Map();
@@ -25,6 +28,7 @@ export class SocketRegistry {
   #listening = new Set();
   /** @type {import("../../web/timeouts.js").Timeout | undefined} */
   #keepAlive;
+  #lastPosition = 0;
   #storedAutoResponse = state.getText(AUTO_RESPONSE);
   /** @type {{ request: string, response: string } | undefined} */
   autoResponse = this.#storedAutoResponse && JSON.parse(this.#storedAutoResponse);
@@ -38,6 +42,7 @@ export class SocketRegistry {
     for (const { id } of host.all()) {
       if (id !== connectingId && this.find(id) === undefined) askToReconnect(id);
     }
+    this.#sockets = new Map([...this.#sockets].sort(([, one], [, other]) => positionOf(one) - positionOf(other)));
   }
 
   /** @param {string} id */
@@ -51,9 +56,9 @@ export class SocketRegistry {
     return socket;
   }
 
-  /** Lists the open sockets, newest first as on workerd. */
+  /** Lists the open sockets, oldest first. */
   list() {
-    return [...this.#sockets.values(), ...this.#unbound].filter((socket) => socket.readyState === READY_STATES.OPEN).reverse();
+    return [...this.#sockets.values(), ...this.#unbound].filter((socket) => socket.readyState === READY_STATES.OPEN);
   }
 
   /** @param {WebSocket} socket */
@@ -74,6 +79,8 @@ export class SocketRegistry {
   /** @type {(id: string, socket: WebSocket) => void} */
   #register(id, socket) {
     const { record } = stateOf(socket);
+    record.position ??= this.#lastPosition + 1;
+    this.#lastPosition = Math.max(this.#lastPosition, record.position);
     this.#sockets.set(id, socket);
     stateOf(socket).bind({
       send: (data) => host.send(id, data),

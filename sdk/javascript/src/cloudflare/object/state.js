@@ -56,10 +56,12 @@ export class DurableObjectState {
 
   /** @param {string} [tag] */
   getWebSockets(tag) {
-    return this.#session.sockets.list().filter((socket) => {
+    const sockets = this.#session.sockets.list().filter((socket) => {
       const { tags } = stateOf(socket).record;
       return tags !== undefined && (tag === undefined || tags.includes(`${tag}`));
     });
+    // This is workerd's order.
+    return tag === undefined ? sockets.reverse() : sockets;
   }
 
   /** @param {WebSocket} socket */

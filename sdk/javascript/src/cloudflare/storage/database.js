@@ -53,6 +53,9 @@ export function fromColumn({ val }) {
   return val instanceof Uint8Array ? val.slice().buffer : (val ?? null);
 }
 
+/** Whether the body of an open transaction has started the running code. */
+export const isInsideTransaction = () => owningCall()?.savepoints?.some((open) => open === context.current.savepoint) ?? false;
+
 /**
  * Runs a synchronous function in a savepoint. It nests in any open transaction, because it cannot overlap with one.
  *

@@ -5,18 +5,18 @@
 import { inTransaction } from "shardloom:shard/sql@0.1.0";
 import manifest from "shardloom-cloudflare/manifest";
 
-import { context, owningCall } from "../../context.js";
+import { whenIdle } from "../../call.js";
+import { context } from "../../context.js";
 import { runTransaction } from "../../sql/transaction.js";
 import { unsupported } from "../unsupported.js";
-import { atomically, dropSchema, run } from "./database.js";
+import { atomically, dropSchema, isInsideTransaction, run } from "./database.js";
 import { KeyValueStorage, entriesOf } from "./key-value.js";
 import { SqlStorage } from "./sql.js";
 
 /** @import { Session } from "../object/session.js" */
 
 const USE_HISTORY = "use `shardloom history` and `shardloom restore`";
-/** Thrown to end the savepoint of a transaction that has called `rollback`. */
-const ROLLBACK = Symbol("rollback");
+const OUTSIDE_WRITE = "rolling back a transaction while other code, such as a timeout, has written";
 
 /** The methods that the storage shares with its transactions. */
 class Operations {
@@ -30,7 +30,7 @@ class Operations {
    */
   constructor(session, expectUsable) {
     this.#session = session;
-    this.#values = new KeyValueStorage(session.storeName);
+    this.#values = new KeyValueStorage(session.noteWrite);
     this.#expectUsable = expectUsable;
   }
 
@@ -55,6 +55,7 @@ class Operations {
     this.#expectUsable?.("put");
     if (typeof key === "object" && key !== null) {
       const entries = Object.entries(key).filter((entry) => entry[1] !== undefined);
+      this.#session.countOutsideWrite();
       return atomically(() => entries.forEach((entry) => this.#values.put(...entry)));
     }
     if (value === undefined) throw new TypeError("put() called with undefined value.");
@@ -77,38 +78,53 @@ class Operations {
     this.#expectUsable?.("setAlarm");
     if (this.#session.lacksAlarmHandler) throw new TypeError("Your Durable Object class must have an alarm() handler in order to call setAlarm()");
     this.#session.alarm.set(time);
-    this.#session.storeName();
+    this.#session.noteWrite();
   }
 
   async deleteAlarm() {
     this.#expectUsable?.("deleteAlarm");
     this.#session.alarm.change = null;
+    this.#session.countOutsideWrite();
   }
 }
 
 /** @type {(session: Session, body: (transaction: Operations) => unknown) => Promise<unknown>} */
 async function transact(session, body) {
   const alarmBefore = session.alarm.change;
+  const outsideWritesBefore = session.outsideWrites;
   let isRolledBack = false;
   let hasEnded = false;
-  let result;
   const transaction = new Operations(session, (method) => {
     if (isRolledBack) throw new Error(`Cannot ${method}() on rolled back transaction`);
     if (hasEnded) throw new Error(`Cannot call ${method}() on transaction that has already committed: did you move \`txn\` outside of the closure?`);
   });
-  const rollback = () => void (isRolledBack = true);
-  try {
-    await runTransaction(async () => {
-      result = await body(Object.assign(transaction, { rollback }));
-      if (isRolledBack) throw ROLLBACK;
-    }, run);
-  } catch (error) {
+
+  function afterRollback() {
     session.alarm.change = alarmBefore;
-    if (error !== ROLLBACK) throw error;
+    // workerd would have postponed those writes. Failing the call keeps them from being acknowledged.
+    if (session.outsideWrites > outsideWritesBefore) session.extendCall(Promise.reject(unsupported(OUTSIDE_WRITE, "use transactionSync")));
+  }
+
+  async function runBody() {
+    const { savepoint } = context.current;
+    function rollback() {
+      if (isRolledBack) return;
+      if (hasEnded) throw new Error("Cannot call rollback() on transaction that has already committed");
+      isRolledBack = true;
+      run(`ROLLBACK TO ${savepoint?.name}`);
+      afterRollback();
+    }
+    return body(Object.assign(transaction, { rollback }));
+  }
+
+  try {
+    return await runTransaction(runBody, run);
+  } catch (error) {
+    afterRollback();
+    throw error;
   } finally {
     hasEnded = true;
   }
-  return result;
 }
 
 export class DurableObjectStorage extends Operations {
@@ -120,15 +136,15 @@ export class DurableObjectStorage extends Operations {
   constructor(session) {
     super(session);
     this.#session = session;
-    this.kv = new KeyValueStorage(session.storeName);
-    this.sql = new SqlStorage(session.storeName);
+    this.kv = new KeyValueStorage(session.noteWrite);
+    this.sql = new SqlStorage(session.noteWrite);
   }
 
   /** @param {(transaction: Operations) => unknown} body */
   transaction(body) {
-    const isNested = owningCall()?.savepoints?.some((open) => open === context.current.savepoint);
-    if (isNested) return transact(this.#session, body);
-    const result = this.#lastTransaction.then(() => transact(this.#session, body));
+    if (isInsideTransaction()) return transact(this.#session, body);
+    // Pending continuations run first, so that their writes stay out of the savepoint.
+    const result = this.#lastTransaction.then(whenIdle).then(() => transact(this.#session, body));
     this.#lastTransaction = result.catch(() => {});
     this.#session.extendCall(this.#lastTransaction);
     // A derived promise is still reported if nothing handles its rejection.
@@ -138,6 +154,7 @@ export class DurableObjectStorage extends Operations {
   /** @param {() => unknown} body */
   transactionSync(body) {
     const alarmBefore = this.#session.alarm.change;
+    this.#session.countOutsideWrite();
     try {
       return atomically(body);
     } catch (error) {

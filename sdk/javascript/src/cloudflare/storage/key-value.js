@@ -61,7 +61,9 @@ export class KeyValueStorage {
 
   /** @param {string} key */
   delete(key) {
-    return runIfCreated("DELETE FROM _cf_KV WHERE key = ?", [`${key}`])?.changes === 1n;
+    const existed = runIfCreated("DELETE FROM _cf_KV WHERE key = ?", [`${key}`])?.changes === 1n;
+    if (existed) this.#onWrite();
+    return existed;
   }
 
   /**

@@ -6,6 +6,28 @@ import { fromColumn, run } from "./database.js";
 
 const TRANSACTION_CONTROL = /^\s*(begin|commit|end|rollback|savepoint|release)\b/i;
 
+/** Matches a comment, a quoted string or name, a word, or any other visible character. */
+const TOKEN = /--.*|\/\*[^]*?\*\/|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\w+|\S/g;
+
+/**
+ * Runs a script whose last statement has the parameters. The host binds them only to a single statement.
+ *
+ * @param {string} script
+ * @param {unknown[]} parameters
+ */
+function runScript(script, parameters) {
+  if (parameters.length === 0 || !/;\s*\S/.test(script)) return run(script, parameters);
+  let lastStart = 0;
+  let previous = "";
+  for (const { 0: token, index } of script.matchAll(TOKEN)) {
+    if (token.startsWith("--") || token.startsWith("/*")) continue;
+    if (previous === ";" && token !== ";") lastStart = index;
+    previous = token;
+  }
+  if (lastStart > 0) run(script.slice(0, lastStart));
+  return run(script.slice(lastStart), parameters);
+}
+
 class RawCursor {
   #rows;
 
@@ -94,7 +116,7 @@ export class SqlStorage {
     if (TRANSACTION_CONTROL.test(statement)) {
       throw new Error("To execute a transaction, please use the state.storage.transaction() or state.storage.transactionSync() APIs instead of the SQL BEGIN TRANSACTION or SAVEPOINT statements.");
     }
-    const result = run(`${statement}`, parameters);
+    const result = runScript(`${statement}`, parameters);
     if (result.columns.length === 0 || result.changes > 0n) this.#onWrite();
     return new Cursor(result);
   }

@@ -9,7 +9,9 @@ import { readAll } from "../../chunks.js";
 import { exchange } from "../../exchange.js";
 import { RequestQueue } from "../../request-queue.js";
 import { decode } from "../../utf8.js";
-import { AbortSignal } from "../../web/abort.js";
+
+/** Nothing aborts these calls, and a real signal would retain their listeners. */
+const signal = /** @type {AbortSignal} */ (/** @type {unknown} */ ({ addEventListener() {} }));
 
 /** @param {string} key */
 export const pathOf = (key) => `/v1/call/${manifest.workload}/${encodeURIComponent(key)}`;
@@ -19,7 +21,6 @@ export async function callObject(key, method, content) {
   const call = /** @type {import("../../call.js").Call} */ (currentCall());
   const url = { protocol: "http:", host: "shardloom.internal", pathname: pathOf(key), search: `?method=${method}` };
   const headers = [["shardloom-subject", ""], ["content-length", content.length]];
-  const signal = AbortSignal.any([]);
   /** @type {(code: string, detail?: string) => Error} */
   const errorOf = (code, detail) => new Error(`the call to ${key} failed (${code})${detail ? `: ${detail}` : ""}`);
 

@@ -1,0 +1,144 @@
+// The translation of Wrangler projects. `tests/durable-objects` runs the results.
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { dirname, join } from "node:path";
+import { after, test } from "node:test";
+import { fileURLToPath } from "node:url";
+
+import { parse, stringify } from "smol-toml";
+
+import { generateProject } from "../bin/wrangler/project.js";
+
+const SCRATCH = mkdtempSync(join(tmpdir(), "shardloom-wrangler-"));
+after(() => rmSync(SCRATCH, { recursive: true }));
+
+const WORKER = 'import { DurableObject } from "cloudflare:workers"; export class Room extends DurableObject {} export default { fetch() {} };';
+const withClass = (name) => ({ durable_objects: { bindings: [{ name: "ROOMS", class_name: name }] }, migrations: [{ tag: "v1", new_sqlite_classes: [name] }] });
+const CONFIG = { name: "chat", main: "src/worker.js", compatibility_date: "2026-01-01", vars: { TITLE: "Café", SIZES: [1] }, ...withClass("Room") };
+
+class Project {
+  root = mkdtempSync(join(SCRATCH, "my project-"));
+  output = join(this.root, ".shardloom/wrangler");
+
+  constructor(fields, files) {
+    mkdirSync(this.output, { recursive: true });
+    this.write(fields, files);
+  }
+
+  write(fields = {}, files = {}) {
+    for (const [name, content] of Object.entries({ "wrangler.jsonc": JSON.stringify({ ...CONFIG, ...fields }), "src/worker.js": WORKER, ...files })) {
+      mkdirSync(dirname(join(this.root, name)), { recursive: true });
+      if (content !== undefined) writeFileSync(join(this.root, name), content);
+    }
+  }
+
+  generate() {
+    return generateProject(this.root, this.output);
+  }
+
+  #run(script, ...args) {
+    return spawnSync(process.execPath, [fileURLToPath(new URL(`../bin/${script}`, import.meta.url)), ...args], { cwd: this.output, encoding: "utf8" });
+  }
+
+  translate() {
+    return this.#run("wrangler-project.js", this.root);
+  }
+
+  buildObjects() {
+    assert.equal(this.translate().status, 0);
+    return this.#run("componentize.js", "objects/handler.js", "--out", "objects.wasm");
+  }
+}
+
+test("deploy options go to the workloads that they concern", () => {
+  const deploy = { hosts: ["chat.example"], history: "1h", grants: ["http:api.example"], limits: { state_bytes: 5 } };
+  const assets = { directory: "dist", not_found_handling: "single-page-application", run_worker_first: ["/api/*"] };
+  const { files } = new Project({ assets }, { "dist/index.html": "", "shardloom.toml": stringify({ deploy }) }).generate();
+  const [worker, objects] = [parse(files["shardloom.toml"]), parse(files["objects/shardloom.toml"])];
+  const summary = ({ name, deploy }) => [name, deploy.hosts, deploy.callers, deploy.history, deploy.grants, deploy.limits.state_bytes, deploy.config.TITLE];
+  assert.deepEqual(summary(worker), ["chat", deploy.hosts, undefined, undefined, deploy.grants, undefined, "Café"]);
+  assert.deepEqual(summary(objects), ["chat-objects", undefined, "token", "1h", deploy.grants, 5, "Café"]);
+  assert.deepEqual({ ...worker.gateway }, { assets: "../../dist", fallback: "index.html", workloads: ["objects"] });
+});
+
+test("every format and encoding gives the same project", () => {
+  const expected = new Project().generate();
+  const json = `// A comment.\n${JSON.stringify(CONFIG, null, 2).slice(0, -1)},}`;
+  for (const [name, text] of Object.entries({ "wrangler.toml": stringify(CONFIG), "wrangler.json": json, "wrangler.jsonc": json })) {
+    const windows = `\ufeff${text.replaceAll("\n", "\r\n")}`;
+    for (const content of [text, windows, Buffer.from(windows, "utf16le"), Buffer.from(windows, "utf16le").swap16()]) {
+      assert.deepEqual(new Project({}, { "wrangler.jsonc": undefined, [name]: content }).generate(), expected);
+    }
+  }
+});
+
+test("mistakes and unsupported fields fail by name", () => {
+  const site = { "dist/admin/index.html": "" };
+  const cases = [
+    [/both wrangler.toml and wrangler.jsonc/, {}, { "wrangler.toml": "" }],
+    [/wrangler.jsonc: CommaExpected in line 2/, {}, { "wrangler.jsonc": '{ "a": 1\n"b": 2 }' }],
+    [/save the file as UTF-8/, {}, { "wrangler.jsonc": Buffer.from(JSON.stringify(CONFIG), "latin1") }],
+    [/shardloom.toml: hosts is not supported/, {}, { "shardloom.toml": "hosts = []" }],
+    [/deploy.resident is not supported/, {}, { "shardloom.toml": "[deploy]\nresident = false" }],
+    [/main is .*index.js, which is not a file/, { main: "index.js" }],
+    [/name must start with a letter/, { name: "My_App" }],
+    [/durable_object is not supported/, { durable_object: CONFIG.durable_objects }],
+    [/kv_namespaces \(CACHE\) is not supported.*\n.*triggers is not/, { kv_namespaces: [{ binding: "CACHE" }], triggers: { crons: ["* * * * *"] } }],
+    [/not supported: python_workers/, { compatibility_flags: ["nodejs_compat", "python_workers"] }],
+    [/migrations must be an array/, { migrations: CONFIG.migrations[0] }],
+    [/migrations\[0\].renamed_classes is not supported/, { migrations: [{ renamed_classes: [{ from: "Hall", to: "Room" }] }] }],
+    [/class_name is Hall, which no migration creates/, { durable_objects: withClass("Hall").durable_objects }],
+    [/script_name is not supported/, { durable_objects: { bindings: [{ name: "ROOMS", class_name: "Room", script_name: "other" }] } }],
+    [/dist does not exist/, { assets: { directory: "dist" } }],
+    [/admin.index.html would be served without the Worker/, { assets: { directory: "dist", run_worker_first: ["/admin"] } }, site],
+    [/\.assetsignore is not supported/, { assets: { directory: "dist" } }, { "dist/.assetsignore": "secret.txt" }],
+  ];
+  for (const [message, fields, files] of cases) assert.throws(() => new Project(fields, files).generate(), message);
+});
+
+test("fields and files without an effect get a note", () => {
+  const fields = { observability: { enabled: true }, routes: ["chat.example/*"], r2_buckets: [{ binding: "FILES" }] };
+  const { notes } = new Project(fields, { ".dev.vars": "KEY=1", "shardloom.toml": "[deploy]\nallow_missing_imports = true" }).generate();
+  assert.match(notes.join("\n"), /\.dev\.vars.*observability.*routes.*FILES will throw/s);
+});
+
+test("a repeated run rewrites nothing", () => {
+  const project = new Project();
+  const times = () => Object.keys(project.generate().files).map((name) => statSync(join(project.output, name)).mtimeMs);
+  project.translate();
+  const before = times();
+  assert.equal(project.translate().status, 0);
+  assert.deepEqual(times(), before);
+});
+
+test("a class that is renamed everywhere fails until its objects are abandoned", () => {
+  const project = new Project();
+  project.translate();
+  project.write(withClass("Hall"));
+  for (const { status, stderr } of [project.translate(), project.translate()]) {
+    assert.equal(status, 1);
+    assert.match(stderr, /no longer has the class Room/);
+  }
+  project.write({ ...withClass("Hall"), migrations: [{ new_sqlite_classes: ["Hall"], deleted_classes: ["Room"] }] });
+  assert.match(project.generate().notes[0], /erases no data/);
+});
+
+test("a missing class, module or export fails the build", () => {
+  const source = 'import { connect } from "cloudflare:sockets"; connect();';
+  assert.match(new Project({}, { "src/worker.js": WORKER + source }).buildObjects().stderr, /does not support the module cloudflare:sockets/);
+  const { stderr } = new Project(withClass("Hall"), { "src/worker.js": `${WORKER} import { withEnv } from "cloudflare:workers"; withEnv();` }).buildObjects();
+  assert.match(stderr, /for import "Hall"/);
+  assert.match(stderr, /for import "withEnv"/);
+});
+
+test("a project builds with aliases, definitions, text and data", () => {
+  const source = `import page from "./page.html"; import data from "./logo.png"; import one from "aliased";
+    if ([page, data.byteLength, one, VERSION, WebSocket.OPEN].join() !== "<p>,3,1,7,1") throw new Error("wrong value");`;
+  const fields = { alias: { aliased: "./one.js" }, define: { VERSION: "7" }, rules: [{ type: "Data", globs: ["**/*.png"] }] };
+  const files = { "src/worker.js": WORKER + source, "src/page.html": "<p>", "src/logo.png": "png", "one.js": "export default 1;" };
+  const { status, stderr } = new Project(fields, files).buildObjects();
+  assert.equal(status, 0, stderr);
+});

@@ -1,0 +1,79 @@
+// The objects that `cases.js` calls.
+
+import { DurableObject, RpcTarget } from "cloudflare:workers";
+
+import { describeError } from "../values.js";
+
+export async function outcomeOf(run) {
+  try {
+    return (await run()) ?? null;
+  } catch (error) {
+    return describeError(error);
+  }
+}
+
+export const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
+
+export class Legacy {
+  constructor(state) {
+    this.state = state;
+  }
+
+  async fetch() {
+    return Response.json(await outcomeOf(() => this.state.storage.setAlarm(Date.now() + 1000)));
+  }
+
+  method() {}
+}
+
+/** The functions that `run` can execute. */
+export const SCRIPTS = [];
+
+export class Probe extends DurableObject {
+  events = [];
+
+  constructor(ctx, env) {
+    super(ctx, env);
+    ctx.blockConcurrencyWhile(async () => {
+      this.events.push("blocking");
+      await sleep(5);
+      this.events.push("ready");
+    });
+    this.events.push("constructed");
+  }
+
+  get history() {
+    return this.events;
+  }
+
+  echo(value) {
+    this.events.push(value);
+    return value;
+  }
+
+  fail() {
+    throw Object.assign(new Error("no stock"), { name: "StockError", code: 7 });
+  }
+
+  target() {
+    return new (class extends RpcTarget {})();
+  }
+
+  run(script) {
+    return SCRIPTS[script](this.ctx, this.env, this);
+  }
+
+  async fetch(request) {
+    if (request.method === "DELETE") throw new TypeError("not deletable");
+    const headers = [["set-cookie", "a=1"], ["set-cookie", "b=2"], ["x-seen", `${request.method} ${request.url} ${[...request.headers.keys()].includes("x-given")}`]];
+    return new Response(request.body, { status: 418, statusText: "Teapot", headers });
+  }
+
+  async alarm({ retryCount, isRetry }) {
+    const { storage, id } = this.ctx;
+    const runs = [...((await storage.get("runs")) ?? []), { retryCount, isRetry, name: id.name, during: await storage.getAlarm() }];
+    await storage.put("runs", runs);
+    if (runs.length === 1) throw new Error("the first attempt fails");
+    if (runs.length === 2) await storage.setAlarm(new Date());
+  }
+}

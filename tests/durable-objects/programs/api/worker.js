@@ -1,0 +1,28 @@
+// Exercises the documented API outside of any library.
+
+import { WorkerEntrypoint } from "cloudflare:workers";
+
+import { CASES, UNSUPPORTED } from "./cases.js";
+import { outcomeOf } from "./probe.js";
+
+export { Legacy, Probe } from "./probe.js";
+export { Room } from "./room.js";
+
+export default class extends WorkerEntrypoint {
+  async fetch(request) {
+    const [, route, name] = new URL(request.url).pathname.split("/");
+    if (route === "throw") throw new Error("thrown by the Worker");
+    if (route === "room") {
+      const headers = new Headers(request.headers);
+      headers.delete("x-role");
+      headers.set("x-user", "ada");
+      const response = await this.env.Room.getByName(name).fetch(request, { headers });
+      return new Response(response.body, response);
+    }
+    const transcript = {};
+    for (const [label, run] of Object.entries(route === "unsupported" ? UNSUPPORTED : CASES)) {
+      transcript[label] = await outcomeOf(() => run(this.env.Probe.getByName(label), this.env, this.ctx));
+    }
+    return Response.json(transcript);
+  }
+}
