@@ -1,1 +1,44 @@
-export const DIFFERENCES = {};
+// The transcript entries that differ from workerd's, by label. The tests check both values.
+
+export const DIFFERENCES = {
+  "code in a close handler": {
+    workerd: 4001,
+    shardloom: 1005,
+    reason: "The node's close hook does not carry the client's code or reason.",
+  },
+  "closes after a lost instance": {
+    workerd: [],
+    shardloom: [1012],
+    reason: "Only the cluster suffers the fault. It makes clients reconnect, so that they send their unsaved edits again.",
+  },
+  "rejected handshake": {
+    workerd: "Error: Unexpected server response: 403",
+    shardloom: { code: 4403, reason: "members only" },
+    reason: "The object's fetch runs in the connect hook, after the node has completed the handshake.",
+  },
+  "writes of a failed blockConcurrencyWhile": {
+    workerd: [["key", 1]],
+    shardloom: [],
+    reason: "Only a failed call resets an instance, and a failed call rolls back.",
+  },
+  "SQL parameter count": {
+    workerd: "Error: Wrong number of parameter bindings for SQL query.",
+    shardloom: "Error: wrong number of values: the statement takes 2, but got 1: SQLITE_RANGE",
+    reason: "The message is the node's.",
+  },
+  "SQL syntax error": {
+    workerd: 'Error: near "SELEKT": syntax error at offset 0: SQLITE_ERROR',
+    shardloom: 'Error: near "SELEKT": syntax error: SQLITE_ERROR',
+    reason: "The node does not report the offset.",
+  },
+  "SQL row counters": {
+    workerd: { written: 4, read: 2 },
+    shardloom: { written: 2, read: 1 },
+    reason: "workerd patches SQLite to count scanned rows and index entries. The node knows only returned and changed rows.",
+  },
+  "deferred foreign key": {
+    workerd: [],
+    shardloom: "Error: FOREIGN KEY constraint failed: SQLITE_CONSTRAINT (extended: SQLITE_CONSTRAINT_FOREIGNKEY)",
+    reason: "Outside of an explicit transaction, the node checks foreign keys after each statement.",
+  },
+};

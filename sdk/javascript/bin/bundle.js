@@ -114,7 +114,7 @@ export async function survey(handler, minify, isFetch = undefined) {
     named.add(isOwn ? namedBy(text) : usedBy(text));
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
   }
-  if (plain.used.some((path) => DRIZZLE_MIGRATOR.test(path))) notes.add(MIGRATOR_NOTE);
+  if (!wrangler && plain.used.some((path) => DRIZZLE_MIGRATOR.test(path))) notes.add(MIGRATOR_NOTE);
   const sqlModule = uses(SQL_MODULE) && plain.inputs.find((input) => resolve(input) === join(SDK, SQL_MODULE));
   const { migrations, note } = sqlModule ? declaredMigrations(plain.script, sqlModule) : {};
   if (note !== undefined) notes.add(note);

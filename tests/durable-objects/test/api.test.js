@@ -40,10 +40,9 @@ describe("cloudflare:workers", () => {
   it("delivers frames and closes", () => comparison.check(async (endpoint) => {
     const [ada, bob, eve] = [await join(endpoint, "frames?tag=ada"), await join(endpoint, "frames?tag=bob"), await join(endpoint, "frames?tag=eve")];
     const echoes = [await ask(ada, ""), await ask(ada, Uint8Array.of(0, 255)), await ask(ada, "throw"), await ask(ada, "still open")];
-    const close = await ask(bob, "close");
-    const { listed, ...closedByObject } = await ada.nextJson();
+    const closedByObject = [await ask(bob, "close"), await ada.nextJson()];
     eve.socket.close(1000);
-    return { echoes, close, closedByObject, "sockets listed after close()": listed, closedByClient: await ada.nextJson() };
+    return { echoes, closedByObject, closedByClient: await ada.nextJson() };
   }));
 
   it("keeps hibernating sockets across a failover", async () => {

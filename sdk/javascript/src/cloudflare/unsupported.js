@@ -1,11 +1,17 @@
 // Errors for the parts of Cloudflare's API that Shardloom lacks.
 
+import { log } from "../log.js";
+
 /**
+ * Logs the error as well as returning it, because programs often catch and hide errors.
+ *
  * @param {string} feature
  * @param {string} [advice]
  */
 export function unsupported(feature, advice) {
-  return new Error(`Shardloom does not support ${feature}${advice ? `: ${advice}` : ""}`);
+  const message = `Shardloom does not support ${feature}${advice ? `: ${advice}` : ""}`;
+  log.warn?.(message);
+  return new Error(message);
 }
 
 /**

@@ -4,7 +4,7 @@
 
 import manifest from "shardloom-cloudflare/manifest";
 
-import { encode } from "../utf8.js";
+import { decode, encode } from "../utf8.js";
 import { Event, EventTarget } from "../web/events.js";
 import { INTERNAL, defineInterface, viewOf } from "../web/webidl.js";
 import { deserialize, serialize } from "./serialization.js";
@@ -14,7 +14,7 @@ export const READY_STATES = { CONNECTING: 0, OPEN: 1, CLOSING: 2, CLOSED: 3 };
 /** Cloudflare allows 16 KiB in V8's encoding. JSON can take several times as much for the same value. */
 const ATTACHMENT_LENGTH_MAX = 64 * 1024;
 /** The limit of RFC 6455. */
-export const REASON_BYTES_MAX = 123;
+const REASON_BYTES_MAX = 123;
 
 /**
  * The part of a socket that outlives the instance.
@@ -71,6 +71,13 @@ export let stateOf;
 /** @param {number} code */
 const isSendable = (code) => (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014) || (code >= 3000 && code <= 4999);
 
+/**
+ * Returns the longest prefix that fits in a close frame and is valid UTF-8.
+ *
+ * @type {(bytes: Uint8Array, length?: number) => string}
+ */
+export const closeReason = (bytes, length = REASON_BYTES_MAX) => decode(bytes.subarray(0, length)) ?? closeReason(bytes, length - 1);
+
 export class WebSocket extends EventTarget {
   #state = new SocketState();
   binaryType = manifest.compatibility.hasBlobMessages ? "blob" : "arraybuffer";
@@ -110,10 +117,9 @@ export class WebSocket extends EventTarget {
     // Close handlers commonly pass on the code that they received, which is 1005.
     if (this.readyState !== READY_STATES.OPEN) return;
     if (!isSendable(code)) throw new DOMException(`Invalid WebSocket close code: ${code}.`, "InvalidAccessError");
-    if (encode(`${reason}`).length > REASON_BYTES_MAX) throw new DOMException(`WebSocket close reason must not be longer than ${REASON_BYTES_MAX} bytes when UTF-8 encoded.`, "SyntaxError");
     this.#state.readyState = READY_STATES.CLOSING;
     this.#state.hasSentClose = true;
-    this.#state.whenBound((connection) => connection.close(code, `${reason}`));
+    this.#state.whenBound((connection) => connection.close(code, closeReason(encode(`${reason}`))));
   }
 
   /** @param {unknown} value */

@@ -7,7 +7,6 @@ import { Request } from "../../web/request.js";
 import { Response } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
 import { encodeValues, valuesOf } from "../rpc-values.js";
-import { unsupported } from "../unsupported.js";
 import { decodeMessage, encodeMessage, readBody } from "../wire.js";
 
 /** @import { RequestHead } from "../wire.js" */
@@ -28,7 +27,7 @@ async function encodeResponse(response) {
   const { status, statusText, headers } = response;
   if (status === 101) throw new TypeError('Worker tried to return a WebSocket in a response to a request which did not contain the header "Upgrade: websocket".');
   if (headers.get("content-type")?.startsWith("text/event-stream")) {
-    log.warn?.(unsupported("streaming responses from an object", "the object is blocked, and nothing is sent, until the stream ends").message);
+    log.warn?.("Shardloom does not support streaming responses from an object: it is blocked, and sends nothing, until the stream ends");
   }
   return encodeMessage({ status, statusText, headers: pairsOfHeaders(headers) }, await readBody(response));
 }

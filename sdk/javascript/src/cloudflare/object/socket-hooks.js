@@ -6,7 +6,7 @@ import { decode } from "../../utf8.js";
 import { Blob } from "../../web/blob.js";
 import { MessageEvent } from "../../web/event-types.js";
 import { unsupported } from "../unsupported.js";
-import { CloseEvent, READY_STATES, REASON_BYTES_MAX, stateOf } from "../websocket.js";
+import { CloseEvent, READY_STATES, closeReason, stateOf } from "../websocket.js";
 import { readBody } from "../wire.js";
 import { fetchFrom } from "./calls.js";
 
@@ -45,7 +45,7 @@ export async function onConnect(session, invocation) {
     const response = await fetchFrom(instance, handshake, null);
     if (response.status !== 101) {
       const body = (await readBody(response)) ?? new Uint8Array();
-      return host.close(id, REJECTION_BASE + response.status, decode(body.subarray(0, REASON_BYTES_MAX)));
+      return host.close(id, REJECTION_BASE + response.status, closeReason(body));
     }
     const socket = stateOf(Reflect.get(response, "webSocket")).peer;
     if (!socket || !stateOf(socket).isAccepted) throw unsupported("accepting a WebSocket after its response", "accept the other end of the pair first");
@@ -84,8 +84,7 @@ export async function onClose(session, invocation) {
   const socket = session.sockets.find(id);
   if (socket === undefined) return;
   const state = stateOf(socket);
-  // A constructor that restores its sessions from `getWebSockets` must still see this one.
-  await session.instance();
+  session.sockets.closing = socket;
   state.readyState = state.record.tags && state.readyState === READY_STATES.OPEN ? READY_STATES.CLOSING : READY_STATES.CLOSED;
   if (state.record.tags) await runHandler(session, "webSocketClose", [socket, NO_STATUS, "", true]);
   else dispatch(socket, new CloseEvent("close", { code: NO_STATUS, wasClean: true }));

@@ -29,6 +29,8 @@ export class SocketRegistry {
   /** @type {import("../../web/timeouts.js").Timeout | undefined} */
   #keepAlive;
   #lastPosition = 0;
+  /** @type {WebSocket | undefined} The socket of the latest close hook. */
+  closing;
   #storedAutoResponse = state.getText(AUTO_RESPONSE);
   /** @type {{ request: string, response: string } | undefined} */
   autoResponse = this.#storedAutoResponse && JSON.parse(this.#storedAutoResponse);
@@ -56,9 +58,9 @@ export class SocketRegistry {
     return socket;
   }
 
-  /** Lists the open sockets, oldest first. */
+  /** Lists the sockets, oldest first. As on workerd, that includes one whose close handler has yet to finish. */
   list() {
-    return [...this.#sockets.values(), ...this.#unbound].filter((socket) => socket.readyState === READY_STATES.OPEN);
+    return [...this.#sockets.values(), ...this.#unbound].filter((socket) => socket.readyState !== READY_STATES.CLOSED || socket === this.closing);
   }
 
   /** @param {WebSocket} socket */

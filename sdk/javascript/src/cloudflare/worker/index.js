@@ -25,7 +25,7 @@ const abort = unsupportedFunction("ctx.abort");
 function forward(request, response) {
   const socket = Reflect.get(response, "webSocket");
   if (!(socket instanceof ForwardedSocket)) throw unsupported("WebSockets that end in the Worker", "accept the socket in a Durable Object");
-  if (response.headers.has("set-cookie")) log.warn?.(unsupported("set-cookie in a WebSocket handshake").message);
+  if (response.headers.has("set-cookie")) log.warn?.("Shardloom does not support set-cookie in a WebSocket handshake: the cookie was not sent");
   const protocol = response.headers.get(PROTOCOL) ?? request.headers.get(PROTOCOL)?.split(",")[0]?.trim();
   const handshake = encodeURIComponent(JSON.stringify({ ...socket.head, protocol }));
   return new Response(null, { status: 204, headers: { "shardloom-forward": `${pathOf(socket.key)}?handshake=${handshake}`, "shardloom-subject": "" } });

@@ -1,0 +1,82 @@
+// The operator's commands, on objects that are known only by the name that the program gave them.
+
+import assert from "node:assert/strict";
+import { createHash } from "node:crypto";
+import { mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { after, before, describe, it } from "node:test";
+
+import { Nodes } from "../../page/nodes.js";
+import { Deployment } from "../deployment.js";
+
+const WORKLOAD = "sequences-objects";
+const FUTURE = Date.UTC(2100, 0);
+
+describe("operating Durable Objects", () => {
+  const scratch = mkdtempSync(join(tmpdir(), "shardloom-backup-"));
+  let cluster, deployment;
+  before(async () => {
+    cluster = await Nodes.start(1);
+    deployment = new Deployment(cluster, resolve(import.meta.dirname, "../programs/sequences"));
+    await deployment.deploy();
+  });
+  after(async () => {
+    await cluster?.end();
+    rmSync(scratch, { recursive: true });
+  });
+
+  async function run(name, ...operations) {
+    const [{ results }] = await deployment.endpoint.json(`/${encodeURIComponent(name)}`, [operations]);
+    return results.map(([, result]) => result);
+  }
+
+  it("finds the key of a name, and the name of a key", async () => {
+    const name = "café/../a b?";
+    await run(name, ["put", "price", "number"]);
+    const key = await deployment.keyOf(`Store/${name}`);
+    // Stored objects depend on this derivation.
+    const hash = (text) => createHash("sha256").update(`Store/${text}`).digest("hex");
+    const unique = hash(name).slice(0, 56);
+    assert.equal(key, `Store/${unique}${hash(unique).slice(0, 8)}`);
+    assert.match(await cluster.command("sql", WORKLOAD, key, "SELECT * FROM _cf_KV"), /price +1\.5/);
+    assert.ok((await cluster.command("state", WORKLOAD, key)).includes(name));
+    await assert.rejects(deployment.keyOf("store/a"), /must start with a class of this version: Store\//);
+    await assert.rejects(cluster.command("sql", WORKLOAD, `Store/${name}`, "SELECT * FROM _cf_KV"));
+  });
+
+  it("stores nothing for an object that is only read", async () => {
+    await run("mistyped", ["get", "price"], ["list"], ["getAlarm"], ["delete", "price"]);
+    assert.ok(!(await cluster.command("objects", WORKLOAD)).includes(await deployment.keyOf("Store/mistyped")));
+  });
+
+  it("edits a value with SQL, and undoes that from history", async () => {
+    await run("edited", ["put", "price", "number"]);
+    const key = await deployment.keyOf("Store/edited");
+    const output = await cluster.command("sql", WORKLOAD, key, "--write", "UPDATE _cf_KV SET value = '7'");
+    assert.deepEqual(await run("edited", ["get", "price"]), ["number 7"]);
+    const [, point] = /--point (\d+)/.exec(output);
+    assert.ok((await cluster.command("history", WORKLOAD, key)).includes(point));
+    await cluster.command("restore", "--workload", WORKLOAD, "--key", key, "--point", point, "--yes");
+    assert.deepEqual(await run("edited", ["get", "price"]), ["number 1.5"]);
+  });
+
+  it("restores values and the alarm from a backup after deleteAll", async () => {
+    await run("deleted", ["put", "price", "number"], ["setAlarm", FUTURE]);
+    await cluster.command("backup", scratch);
+    assert.deepEqual((await run("deleted", ["deleteAll"], ["list"], ["getAlarm"])).slice(1), [["Map"], null]);
+    await cluster.command("restore", scratch, "--workload", WORKLOAD, "--key", await deployment.keyOf("Store/deleted"), "--yes");
+    assert.deepEqual(await run("deleted", ["get", "price"], ["getAlarm"]), ["number 1.5", `number ${FUTURE}`]);
+  });
+
+  it("keeps the data when the deploy is repeated", async () => {
+    await run("kept", ["put", "price", "number"]);
+    await deployment.deploy();
+    assert.deepEqual(await run("kept", ["get", "price"]), ["number 1.5"]);
+  });
+
+  it("rejects a client that bypasses the Worker", async () => {
+    const key = encodeURIComponent(await deployment.keyOf("Store/kept"));
+    assert.equal((await fetch(cluster.url(0, `/v1/call/${WORKLOAD}/${key}?method=rpc`), { method: "POST" })).status, 401);
+  });
+});
