@@ -24,6 +24,8 @@ function configurationOf({ compatibility_date: date, compatibility_flags: flags 
   return `using Workerd = import "/workerd/workerd.capnp";
     const config :Workerd.Config = (
       sockets = [(name = "http", address = "127.0.0.1:0", http = (), service = "main")],
+      # cloudflare:email loads this module, which Wrangler would provide.
+      extensions = [(modules = [(name = "cloudflare-internal:email", internal = true, esModule = "export default {};")])],
       services = [
         (name = "nowhere", network = (allow = [])),
         (name = "disk", disk = (path = "data", writable = true)),

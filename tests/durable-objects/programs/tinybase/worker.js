@@ -11,7 +11,7 @@ export class Stores extends WsServerDurableObject {
 
   async status() {
     const persister = await this.createPersister().load();
-    return { clients: this.getClientIds().length, saved: persister.getStore().getTables() };
+    return { clients: this.getClientIds().length, saved: JSON.parse(persister.getStore().getTablesJson()) };
   }
 }
 

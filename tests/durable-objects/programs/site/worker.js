@@ -1,0 +1,43 @@
+// A Worker with files, secrets and an unsupported binding.
+
+import { DurableObject, env } from "cloudflare:workers";
+
+const { TITLE, VAULT } = env;
+
+class RenamedVault extends DurableObject {
+  read() {
+    return { title: TITLE, secret: this.env.API_KEY, count: this.ctx.storage.kv.get("count") };
+  }
+
+  async incrementSlowly() {
+    await new Promise((resolve) => setTimeout(resolve, 50));
+    this.ctx.storage.kv.put("count", (this.read().count ?? 0) + 1);
+  }
+
+  fetch() {
+    this.ctx.storage.kv.put("count", -1);
+    return new Response(new ReadableStream(), { headers: { "content-type": "text/event-stream" } });
+  }
+}
+
+export { RenamedVault as Vault };
+
+const ROUTES = {
+  "/read": async (vault) => ({ worker: env.API_KEY, object: await vault.read() }),
+  "/unawaited": (vault) => [vault.incrementSlowly(), vault.incrementSlowly()].length,
+  "/stream": (vault) => vault.fetch("http://object/"),
+  "/upload": () => env.UPLOADS.put("key", "value"),
+  "/other-file": () => env.ASSETS.fetch("http://assets/about.html"),
+};
+
+export default {
+  async fetch(request) {
+    const { pathname, search } = new URL(request.url);
+    if (!(pathname in ROUTES)) return env.ASSETS.fetch(request);
+    try {
+      return Response.json(await ROUTES[pathname](VAULT.getByName(search)));
+    } catch (error) {
+      return Response.json(error.message);
+    }
+  },
+};
