@@ -100,9 +100,15 @@ test("mistakes and unsupported fields fail by name", () => {
 });
 
 test("fields and files without an effect get a note", () => {
-  const fields = { observability: { enabled: true }, routes: ["chat.example/*"], r2_buckets: [{ binding: "FILES" }] };
-  const { notes } = new Project(fields, { ".dev.vars": "KEY=1", "shardloom.toml": "[deploy]\nallow_missing_imports = true" }).generate();
-  assert.match(notes.join("\n"), /\.dev\.vars.*observability.*routes.*FILES will throw/s);
+  const fields = { observability: { enabled: true }, routes: ["chat.example/*"], r2_buckets: [{ binding: "FILES" }], assets: { directory: "dist" } };
+  const { notes } = new Project(fields, { ".dev.vars": "KEY=1", "dist/about.html": "", "shardloom.toml": "[deploy]\nallow_missing_imports = true" }).generate();
+  assert.match(notes.join("\n"), /\.dev\.vars.*observability.*routes.*FILES will throw.*about.html/s);
+});
+
+test("classes can be declared in exports", () => {
+  const declare = (state) => new Project({ migrations: undefined, exports: { Room: { type: "durable-object", storage: "sqlite", state } } }).generate();
+  assert.deepEqual(declare(undefined), new Project().generate());
+  assert.throws(() => declare("renamed"), /exports.Room.state "renamed" is not supported/);
 });
 
 test("a repeated run rewrites nothing", () => {

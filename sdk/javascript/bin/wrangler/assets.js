@@ -3,7 +3,7 @@
 /// <reference types="node" />
 
 import { existsSync, readdirSync, statSync } from "node:fs";
-import { join, resolve, sep } from "node:path";
+import { join, resolve } from "node:path";
 
 /** @import { Table } from "./config-file.js" */
 
@@ -14,18 +14,26 @@ const RULE_FILES = [".assetsignore", "_headers", "_redirects"];
 const matches = (pattern, path) => new RegExp(`^${pattern.replace(/[.+?^${}()|[\]\\]/g, "\\$&").replaceAll("*", ".*")}$`).test(path);
 
 /**
+ * Returns the URL paths of the files, without the hidden ones that a gateway skips.
+ *
+ * @type {(directory: string) => string[]}
+ */
+function servedPaths(directory) {
+  const entries = readdirSync(directory, { withFileTypes: true }).filter(({ name }) => !name.startsWith(".") || name === ".well-known");
+  return entries.flatMap((entry) => (entry.isDirectory() ? servedPaths(join(directory, entry.name)) : [""]).map((path) => `/${entry.name}${path}`));
+}
+
+/**
  * A gateway serves files first, so a Worker cannot guard or rewrite one.
  *
  * @param {Table} assets
- * @param {string} directory
+ * @param {string[]} paths
  */
-function expectNoGuardedFile(assets, directory) {
+function expectNoGuardedFile(assets, paths) {
   if (!assets.values.run_worker_first) return;
   const patterns = assets.values.run_worker_first === true ? ["/*"] : assets.strings("run_worker_first");
   const exceptions = patterns.filter((pattern) => pattern.startsWith("!")).map((pattern) => pattern.slice(1));
-  for (const file of readdirSync(directory, { recursive: true, encoding: "utf8" })) {
-    if (!statSync(join(directory, file)).isFile()) continue;
-    const path = `/${file.replaceAll(sep, "/")}`;
+  for (const path of paths) {
     const urls = [path, path.replace(/(index)?\.html$/, ""), path.replace(/\/index\.html$/, "")];
     const isGuarded = urls.some((url) => patterns.some((pattern) => matches(pattern, url)) && !exceptions.some((pattern) => matches(pattern, url)));
     if (isGuarded) throw assets.error("run_worker_first", `is not supported for files, and ${path} would be served without the Worker`);
@@ -35,20 +43,23 @@ function expectNoGuardedFile(assets, directory) {
 /**
  * @param {Table} config
  * @param {Table} overrides The table `[gateway]` of `shardloom.toml`.
- * @param {string} root
+ * @param {{ root: string, notes: string[] }} context
  */
-export function assetsOf(config, overrides, root) {
+export function assetsOf(config, overrides, { root, notes }) {
   const assets = config.table("assets").only(["directory", "binding", "not_found_handling", "run_worker_first"]);
   const given = overrides.only(["assets", "fallback"]).optionalString("assets") ?? assets.optionalString("directory");
   if (given === undefined) {
     if (assets.keys.length + overrides.keys.length === 0) return undefined;
     throw assets.error("directory", "is missing: set it to the built files, or set `assets` under [gateway] in shardloom.toml");
   }
-  const directory = resolve(root, given);
+  const directory = resolve(root, given.replaceAll("\\", "/"));
   if (!statSync(directory, { throwIfNoEntry: false })?.isDirectory()) throw new Error(`the assets directory ${directory} does not exist: build the files first`);
   const rules = RULE_FILES.find((name) => existsSync(join(directory, name)));
   if (rules !== undefined) throw new Error(`${join(directory, rules)} is not supported: a gateway serves all files of the directory as they are`);
-  expectNoGuardedFile(assets, directory);
+  const paths = servedPaths(directory);
+  expectNoGuardedFile(assets, paths);
+  const page = paths.find((path) => path.endsWith(".html") && !path.endsWith("/index.html"));
+  if (page !== undefined) notes.push(`pages such as ${page} are served only with their extension: link to that path, or use ${page.replace(/\.html$/, "/index.html")}`);
 
   const handling = assets.optionalString("not_found_handling") ?? "none";
   if (handling !== "none" && handling !== "single-page-application") throw assets.error("not_found_handling", `"${handling}" is not supported`);

@@ -80,7 +80,7 @@ export function generateProject(root, output) {
   const missingBindings = checkFields(config, { allowsMissing, notes });
   const main = mainOf(config, root);
   const { classes, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
-  const assets = assetsOf(config, overrides.table("gateway"), root);
+  const assets = assetsOf(config, overrides.table("gateway"), { root, notes });
   const options = deployOptionsOf(config, overrides.table("deploy"), name);
   /** @type {Omit<import("shardloom-cloudflare/manifest").Manifest, "directory">} */
   const manifest = {

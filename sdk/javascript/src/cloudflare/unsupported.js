@@ -11,7 +11,9 @@ import { log } from "../log.js";
 export function unsupported(feature, advice) {
   const message = `Shardloom does not support ${feature}${advice ? `: ${advice}` : ""}`;
   log.warn?.(message);
-  return new Error(message);
+  const error = new Error(message);
+  // Programs report only the stack, which in V8 starts with the message.
+  return Object.defineProperty(error, "stack", { value: `${error}\n${error.stack}`, configurable: true, writable: true });
 }
 
 /**
