@@ -1,26 +1,8 @@
 // A Wrangler project on a cluster, and the faults that tests inject there.
 
-import { execFileSync } from "node:child_process";
-import { existsSync, mkdirSync, symlinkSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
-
 import { readWranglerFile } from "../../sdk/javascript/bin/wrangler/config-file.js";
 import { until } from "../page/nodes.js";
 import { Endpoint } from "./endpoint.js";
-
-/** Returns the directory to pass to `shardloom deploy`. It generates the project with this checkout's SDK. */
-export function deployableDirectory(project) {
-  const sdk = resolve(import.meta.dirname, "../../sdk/javascript");
-  const generated = join(project, ".shardloom/wrangler");
-  if (!existsSync(generated)) {
-    mkdirSync(join(generated, "node_modules/@shardloom"), { recursive: true });
-    writeFileSync(join(generated, "package.json"), '{ "type": "module" }');
-    symlinkSync(sdk, join(generated, "node_modules/@shardloom/guest"));
-    symlinkSync(join(sdk, "../../wit"), join(generated, "wit"));
-  }
-  execFileSync(process.execPath, [join(sdk, "bin/wrangler-project.js"), project], { cwd: generated, stdio: "pipe" });
-  return generated;
-}
 
 /** Clients use the first node. An object is given as `CLASS/NAME`. */
 export class Deployment {
@@ -37,7 +19,7 @@ export class Deployment {
   }
 
   deploy() {
-    return this.cluster.command("deploy", deployableDirectory(this.project));
+    return this.cluster.command("deploy", this.project);
   }
 
   async keyOf(object) {

@@ -3,13 +3,13 @@
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use shardloom_api::text::{confusable_hint, decode};
+use shardloom_protocol::key_from::KeyFrom;
 
 use crate::deploy_options::{DeployOptions, is_unset};
-use crate::gateway_options::GatewayOptions;
 
 /// Name of the project's manifest file.
 pub(crate) const PROJECT_FILE: &str = "shardloom.toml";
@@ -28,6 +28,20 @@ pub(crate) struct Project {
     pub(crate) deploy: DeployOptions,
     #[serde(default, skip_serializing_if = "is_unset")]
     pub(crate) gateway: GatewayOptions,
+}
+
+/// The `[gateway]` table. Paths are relative to `shardloom.toml`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(deny_unknown_fields, default)]
+pub(crate) struct GatewayOptions {
+    /// The directory of the files to serve.
+    pub(crate) assets: Option<PathBuf>,
+    /// A shell command that generates `assets`.
+    pub(crate) build: Option<String>,
+    /// The file in `assets` for navigations that the handler answers with 404.
+    pub(crate) fallback: Option<String>,
+    /// The directories of the projects that the gateway calls.
+    pub(crate) workloads: Vec<PathBuf>,
 }
 
 /// The role of a project's component.
@@ -135,6 +149,23 @@ impl Project {
             bail!("{}: shard_function is empty; name a .wasm file or a project directory", path.display());
         }
         Ok(project)
+    }
+
+    pub(crate) fn is_gateway(&self) -> bool {
+        self.deploy.key_from == Some(KeyFrom::None)
+    }
+
+    fn check_gateway_options(&self) -> anyhow::Result<()> {
+        let GatewayOptions { assets, build, fallback, .. } = &self.gateway;
+        ensure!(
+            self.is_gateway() || self.gateway == GatewayOptions::default(),
+            "[gateway] requires `key_from = \"none\"` in [deploy]"
+        );
+        ensure!(
+            assets.is_some() || (build.is_none() && fallback.is_none()),
+            "`build` and `fallback` in [gateway] require `assets`"
+        );
+        Ok(())
     }
 
     /// Like [`Project::open`], but fails if the project is of another kind.

@@ -1,5 +1,9 @@
 //! Uploads components to a cluster.
 
+use std::path::Path;
+
+use anyhow::{Context, bail};
+use sha2::{Digest as _, Sha256};
 use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
 use shardloom_api::status::STATUS;
 use shardloom_control::features;
@@ -9,6 +13,26 @@ use shardloom_protocol::digest::Digest;
 
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::progress;
+
+/// The largest file that the CLI uploads. Nodes have their own, lower limit.
+const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+
+/// Uploads a component and returns its digest.
+pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyhow::Result<Digest> {
+    let display_path = file.display();
+    let size = std::fs::metadata(file).with_context(|| display_path.to_string())?.len();
+    if size > FILE_BYTES_MAX {
+        bail!("{display_path} is too large to be a component ({size} bytes)");
+    }
+    let bytes = std::fs::read(file).with_context(|| display_path.to_string())?;
+    if bytes.is_empty() {
+        bail!("{display_path} is empty");
+    }
+    check_node_builds(client, &bytes).with_context(|| display_path.to_string())?;
+    let digest = Digest(Sha256::digest(&bytes).into());
+    upload_bytes(client, &digest, &bytes, query).with_context(|| display_path.to_string())?;
+    Ok(digest)
+}
 
 /// Uploads the bytes of a component.
 pub(crate) fn upload_bytes(
@@ -30,7 +54,7 @@ pub(crate) fn upload_bytes(
 
 /// Fails if a node is too old for the component's imports. Such a node would suggest
 /// `--allow-missing-imports`, and its calls would then trap. All other errors are left to the upload.
-pub(crate) fn check_node_builds(client: &Client, component: &[u8]) -> anyhow::Result<()> {
+fn check_node_builds(client: &Client, component: &[u8]) -> anyhow::Result<()> {
     let imports = inspect(component).map(|inspection| inspection.imports).unwrap_or_default();
     let imports = Vec::from_iter(imports.into_iter().map(|(name, _)| name));
     let Some(interface) = level_11_import(&imports) else { return Ok(()) };

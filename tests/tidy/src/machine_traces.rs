@@ -16,12 +16,15 @@ const HOSTS: [&str; 8] = [
     concat!("deb.deb", "ian.org"),
     concat!(".inter", "nal/"),
 ];
+/// The address of a gateway's inner calls, which is the same on every machine.
+const GATEWAY_URL: &str = "http://shardloom.internal/";
 
 /// Reports machine-specific absolute paths and registry hosts in any tracked text file.
 pub fn traces(tree: &Tree) -> Vec<String> {
     let mut violations = Vec::new();
     for (path, text) in tree.files() {
         for (number, line) in text.lines().enumerate() {
+            let line = &line.replace(GATEWAY_URL, "");
             let matched_trace = PATHS.iter().find(|trace| contains_path(line, trace));
             let matched_trace = matched_trace.or_else(|| HOSTS.iter().find(|host| line.contains(*host)));
             if let Some(trace) = matched_trace {

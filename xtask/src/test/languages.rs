@@ -69,6 +69,11 @@ pub(super) fn npm_packages() -> Result<Skips> {
     npm_run("tests/packages", "test", &[&NPM_EXAMPLES[..], &["tests/page"]].concat())
 }
 
+/// Compares Durable Objects programs on a cluster and on workerd.
+pub(super) fn durable_objects() -> Result<Skips> {
+    npm_run("tests/durable-objects", "test", &["tests/page"])
+}
+
 fn cargo_test(arguments: &[&str]) -> Result<Skips> {
     let mut cargo = runner::command("cargo", "")?;
     cargo.args(["test", "--locked"]).args(arguments);

@@ -119,6 +119,7 @@ pub fn other_suites(tier: Tier, toolchain: &Toolchain) -> Vec<Suite<'_>> {
         // A browser and three nodes fill two cores.
         (Tier::All, Suite::new("dashboard", languages::dashboard)),
         (Tier::All, Suite::new("npm-packages", languages::npm_packages)),
+        (Tier::All, Suite::new("durable-objects", languages::durable_objects)),
     ];
     suites.into_iter().filter(|(first_tier, _)| *first_tier <= tier).map(|(_, suite)| suite).collect()
 }

@@ -14,7 +14,7 @@ use super::admin_api::{
 };
 use super::auth::PublicPaths;
 use super::calls::live::queries;
-use super::calls::{self, login, messages, web};
+use super::calls::{self, gateway, login, messages};
 use super::dashboard;
 use super::middleware::IngressService;
 use super::table::RouteTable;
@@ -57,7 +57,7 @@ pub fn table(server: Arc<NodeServer>) -> RouteTable {
         .serve_under("/v1/call/{*rest}", &api::calls::QUERY, queries::handle_query)
         .serve_under("/v1/send/{*rest}", &api::messages::SEND, messages::send)
         .serve_under("/v1/sent/{*rest}", &api::messages::RESULT, messages::status)
-        .serve_under("/w/{*rest}", &api::calls::WEB, web::serve)
+        .serve_under("/w/{*rest}", &api::calls::WEB, gateway::serve)
         .serve_under(
             "/.well-known/oauth-protected-resource/{*rest}",
             &api::calls::RESOURCE_METADATA,

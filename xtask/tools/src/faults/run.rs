@@ -250,13 +250,15 @@ impl RunResults {
     }
 
     pub(super) fn format_line(&self) -> String {
-        let SharedStats { operations, writes, pending, keys, longest_gap: gap } = self.summary;
+        let SharedStats { operations, writes, gateway_writes, pending, keys, longest_gap: gap } =
+            self.summary;
         let DurableCallStats { payments, lines, runs } = self.durable_calls;
         let admin_stats = self.admin_stats.map(|stats| stats.to_string()).unwrap_or_default();
         let feed_stats = self.feed_stats.map(|feed_stats| format!("{feed_stats}; ")).unwrap_or_default();
         let delay = self.delay.as_ref().map(|evidence| evidence.summary().to_string()).unwrap_or_default();
         format!(
-            "own {} calls, {} of them writes; shared {operations} operations, {writes} of them writes, on {keys} keys, {pending} pending, {} replayed; \
+            "own {} calls, {} of them writes; shared {operations} operations, {writes} of them writes, \
+             {gateway_writes} through the gateway, on {keys} keys, {pending} pending, {} replayed; \
              {} messages and {runs} runs of timers, each once; {feed_stats}gap {gap:.3?}, slowest {:.3?}; {delay}{} {admin_stats}",
             self.counters.calls,
             self.counters.writes,

@@ -13,12 +13,12 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::WorkloadSpec;
 use ureq::http::Uri;
 
-use super::deploy::upload;
 use crate::client::{ApiResponse, Client, LONG_TIMEOUT};
 use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component};
 use crate::deploy_options::DeployOptions;
 use crate::progress;
 use crate::project::{Project, ProjectKind, is_built_in};
+use crate::upload::upload;
 
 /// A workload whose components are built.
 #[derive(Debug, Clone, PartialEq, Eq)]

@@ -2,9 +2,8 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use clap::Args;
-use sha2::{Digest as _, Sha256};
 use shardloom_api::Code;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::manifest::Manifest;
@@ -19,16 +18,13 @@ use super::application::{BuiltWorkload, describe_interruption};
 use super::{differences, label_notice};
 use crate::client::Client;
 use crate::client_error::ClientError;
-use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component};
+use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component, wrangler};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Project, ProjectKind};
 use crate::prompt::PromptMode;
-use crate::upload::{check_level, check_node_builds, upload_bytes};
+use crate::upload::{check_level, upload};
 use crate::{access_changes, output};
-
-/// The largest file that the CLI uploads. Nodes have their own, lower limit.
-const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
 
 const NOT_DEPLOYED: &str = "nothing was deployed";
 
@@ -41,8 +37,8 @@ const NOT_DEPLOYED: &str = "nothing was deployed";
 /// you omit returns to its default. Differences from the previous version are printed to standard error, or
 /// included in the `--json` output.
 ///
-/// If the project is a gateway, the projects in its `workloads` are deployed first, one at a time. Flags apply
-/// only to the gateway.
+/// If the project is a gateway, the projects in its `workloads` are deployed first, one at a time. Flags
+/// apply only to the gateway.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom deploy greeter
@@ -168,7 +164,8 @@ impl Deploy {
         let mut shard_function = self.shard_function.clone();
         let mut workloads = Vec::new();
         let (name, component, options) = if self.file.is_dir() {
-            let mut listed = Project::open_as(&self.file, ProjectKind::Workload)?.with_listed(&self.file)?;
+            let root = wrangler::project_directory(&self.file).context(NOT_DEPLOYED)?;
+            let mut listed = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
             let (directory, project) = listed.pop().context("there is no project")?;
             let name = self.name.clone().unwrap_or_else(|| project.name.clone());
             ensure!(
@@ -248,23 +245,6 @@ pub(crate) fn format_result(deployment: &Deployed) -> String {
 /// Uploads a shard function or weigher, given as a file or as a project that is built if needed.
 pub(crate) fn resolve_and_upload(client: &Client, path: &Path, kind: ProjectKind) -> anyhow::Result<Digest> {
     upload(client, &resolve_component(path, kind, BuildPolicy::IfNeeded)?, &UploadQuery::default())
-}
-
-/// Uploads a component and returns its digest.
-pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyhow::Result<Digest> {
-    let display_path = file.display();
-    let size = std::fs::metadata(file).with_context(|| display_path.to_string())?.len();
-    if size > FILE_BYTES_MAX {
-        bail!("{display_path} is too large to be a component ({size} bytes)");
-    }
-    let bytes = std::fs::read(file).with_context(|| display_path.to_string())?;
-    if bytes.is_empty() {
-        bail!("{display_path} is empty");
-    }
-    check_node_builds(client, &bytes).with_context(|| display_path.to_string())?;
-    let digest = Digest(Sha256::digest(&bytes).into());
-    upload_bytes(client, &digest, &bytes, query).with_context(|| display_path.to_string())?;
-    Ok(digest)
 }
 
 fn name_from_file(file: &Path) -> anyhow::Result<String> {

@@ -11,7 +11,7 @@ use super::application::BuiltWorkload;
 use super::deploy::format_result;
 use super::differences;
 use crate::client::{Client, ClientError};
-use crate::commands::develop::build::{BuildPolicy, assets};
+use crate::commands::develop::build::{BuildPolicy, assets, wrangler};
 use crate::output;
 use crate::project::{PROJECT_FILE, Project, ProjectKind};
 use crate::source::{SourceFile, files};
@@ -66,7 +66,9 @@ struct SourceFingerprint {
 impl ProjectWatcher {
     /// Creates a watcher. Fails if `directory` is not a workload project.
     pub fn new(directory: PathBuf) -> anyhow::Result<ProjectWatcher> {
-        Project::open_as(&directory, ProjectKind::Workload)?;
+        if !wrangler::is_project(&directory) {
+            Project::open_as(&directory, ProjectKind::Workload)?;
+        }
         Ok(ProjectWatcher {
             directory,
             built: None,
@@ -97,8 +99,8 @@ impl ProjectWatcher {
     }
 
     fn build(&self) -> anyhow::Result<VecDeque<BuiltWorkload>> {
-        let projects =
-            Project::open_as(&self.directory, ProjectKind::Workload)?.with_listed(&self.directory)?;
+        let root = wrangler::project_directory(&self.directory)?;
+        let projects = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
         // Saving a single project always rebuilds it, because it may depend on files that are not tracked.
         let policy = if projects.len() == 1 { BuildPolicy::Always } else { BuildPolicy::UnlessCurrent };
         let build =
@@ -152,7 +154,8 @@ fn is_transient(error: &anyhow::Error) -> bool {
     }
 }
 
-/// Returns the source of a project and of its shard function, and a gateway's files unless they are generated.
+/// Returns the source of a project and of its shard function, and a gateway's files unless they are
+/// generated.
 fn watched_files(directory: &Path) -> Vec<SourceFile> {
     let mut watched = files(directory);
     let Ok(project) = Project::open(directory) else { return watched };

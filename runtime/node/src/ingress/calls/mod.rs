@@ -7,7 +7,7 @@
 
 pub(crate) mod conformance;
 pub(crate) mod error_headers;
-mod gateway;
+pub(crate) mod gateway;
 pub(crate) mod grpc;
 pub mod headers;
 mod interrupt;

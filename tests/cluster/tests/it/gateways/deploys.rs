@@ -32,7 +32,7 @@ fn versions(cluster: &Cluster) -> Result<Vec<String>> {
     let workloads: Vec<Value> = cluster.admin(0, "GET", "/v1/workloads").send()?.json()?;
     Ok(workloads
         .iter()
-        .map(|workload| format!("{} {}", workload["name"].as_str().unwrap(), workload["version"]))
+        .map(|workload| format!("{} {}", workload["name"].as_str().unwrap_or_default(), workload["version"]))
         .collect())
 }
 

@@ -129,7 +129,8 @@ fn saturated_gateway_leaves_capacity_for_objects() {
         with_gateway(1, &[&format!("{limit}={value}")], |cluster| {
             deploy_gateway(cluster, &["--timeout=2m"])?;
             let mut socket = open_socket(cluster, 0, &path("b", "echo"))?;
-            // The size of an instance depends on the compiler, so fill the gateway until it rejects a request.
+            // The size of an instance depends on the compiler, so fill the gateway until it rejects a
+            // request.
             for count in 1..100 {
                 if add(cluster, 0, "probe").send()?.status != 200 {
                     assert!(count > 1, "{limit}");

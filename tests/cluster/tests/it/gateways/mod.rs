@@ -61,7 +61,7 @@ fn open_socket(cluster: &Cluster, node: usize, path: &str) -> Result<Socket> {
 
 #[track_caller]
 fn assert_problem(reply: &Reply, status: u16, executed: &str, detail: &str) {
-    let problem: Value = reply.json().unwrap();
+    let problem: Value = reply.json().expect("the reply is JSON");
     assert!(
         reply.status == status && problem["executed"] == executed && reply.text().contains(detail),
         "{problem}"

@@ -48,7 +48,7 @@ pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::
 
 /// Installs the project's packages if they are missing, and returns the directory that holds them. A project
 /// without a `package.json` uses the packages of the project around it.
-pub(crate) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
+pub(super) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
     if !succeeds(tool("npm", directory).arg("--version")) {
         bail!(
             "npm not found; install Node.js 20.10 or later, with npm (on Debian or Ubuntu, run `apt-get \
@@ -64,7 +64,12 @@ pub(crate) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
     Ok(root.to_owned())
 }
 
-pub(super) fn isolated_tool(program: &str, directory: &Path) -> Command {
+/// Runs one of the SDK's scripts in a project that has its own `package.json`.
+pub(super) fn run_script(directory: &Path, script: &str, argument: &Path) -> anyhow::Result<()> {
+    run(isolated_tool("node", &install(directory)?).arg(format!("{SCRIPTS}/{script}")).arg(argument))
+}
+
+fn isolated_tool(program: &str, directory: &Path) -> Command {
     let mut command = tool(program, directory);
     // It would add system directories to the package search path.
     command.env_remove("NODE_PATH");

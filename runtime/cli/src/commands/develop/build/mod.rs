@@ -11,6 +11,7 @@ mod rust;
 mod tool;
 mod venv;
 mod wasi_stubs;
+pub(crate) mod wrangler;
 
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
@@ -30,8 +31,8 @@ const WIT: &str = "wit";
 
 /// Build a project into a WebAssembly component.
 ///
-/// A project is a directory with a `shardloom.toml`, as created by `shardloom new`. After the build, the
-/// command shows the component's requirements.
+/// A project is a directory with a `shardloom.toml`, as created by `shardloom new`, or with a Wrangler file.
+/// After the build, the command shows the component's requirements.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom build
@@ -44,11 +45,12 @@ pub struct Build {
 
 impl Build {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let project = Project::open(&self.directory)?;
-        for (directory, project) in project.clone().with_listed(&self.directory)? {
+        let root = wrangler::project_directory(&self.directory)?;
+        let project = Project::open(&root)?;
+        for (directory, project) in project.clone().with_listed(&root)? {
             build(&directory, &project)?;
         }
-        let component = project.component_path(&self.directory);
+        let component = project.component_path(&root);
         let bytes = std::fs::read(&component).with_context(|| component.display().to_string())?;
         let inspection = inspect(&bytes)?;
         if let Some(rejection) = &inspection.rejection {

@@ -190,7 +190,7 @@ pub(crate) fn write_wit_files(directory: &Path) -> anyhow::Result<()> {
     WIT.iter().try_for_each(|(path, text)| write_file(&directory.join(path), text))
 }
 
-fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(super) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
     let context = || path.display().to_string();
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).with_context(context)?;

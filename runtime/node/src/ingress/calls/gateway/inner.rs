@@ -72,7 +72,12 @@ pub(super) fn dispatch(
         }
         (Some(SEND_PREFIX), &Method::POST) => Box::pin(messages::send(server, request)),
         (Some(SENT_PREFIX), &Method::GET) => Box::pin(messages::status(server, request.into_parts().0)),
-        (Some(WEB_PREFIX), _) => Box::pin(web::serve(server, request)),
+        (Some(WEB_PREFIX), _) => Box::pin(async {
+            match web::resolve(&server, request).await {
+                Ok(route) => web::serve(server.0, route).await,
+                Err(response) => response,
+            }
+        }),
         _ => {
             let message =
                 "a gateway can use only GET and POST /v1/call/, POST /v1/send/, GET /v1/sent/, and /w/";

@@ -10,15 +10,14 @@ mod run;
 use std::sync::Arc;
 
 use axum::body::Body;
-use axum::extract::Request;
+use axum::extract::{Request, State};
 use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
-use futures::future::BoxFuture;
 use shardloom_protocol::call::Executed;
 use tokio::time::Instant;
 
 use super::live::{feed, upgrade};
-use super::web::component_response;
+use super::web::{self, WebRoute, component_response};
 use super::{CallTarget, admit, conformance, headers, record_metrics, respond};
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::ingress::hosts::normalize_host;
@@ -26,32 +25,23 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::{View, Workload};
 
-/// Handles a request. The future is boxed, because a forward leads back to the caller of this function.
-pub(super) fn serve(
-    server: Arc<NodeServer>,
-    view: Arc<View>,
-    version: Arc<Workload>,
-    target: CallTarget,
-    request: Request,
-    started: Instant,
-) -> BoxFuture<'static, Response> {
-    Box::pin(async move {
-        let result = handle(&server, view, &version, target, request, started).await;
-        let mut response =
-            result.unwrap_or_else(|problem| respond(&server, &version.name, Err(problem), None, started));
-        headers::remove_routing(response.headers_mut());
-        response
-    })
+/// `ANY /w/{workload}/...`: serves a gateway here, and passes any other component's request to [`web`].
+pub(crate) async fn serve(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
+    let route = match web::resolve(&server, request).await {
+        Ok(route) if route.version.spec.is_gateway() => route,
+        Ok(route) => return web::serve(server, route).await,
+        Err(response) => return response,
+    };
+    let (version, started) = (Arc::clone(&route.version), route.started);
+    let result = Box::pin(handle(&server, route)).await;
+    let mut response =
+        result.unwrap_or_else(|problem| respond(&server, &version.name, Err(problem), None, started));
+    headers::remove_routing(response.headers_mut());
+    response
 }
 
-async fn handle(
-    server: &Arc<NodeServer>,
-    view: Arc<View>,
-    version: &Arc<Workload>,
-    target: CallTarget,
-    request: Request,
-    started: Instant,
-) -> Result<Response, Problem> {
+async fn handle(server: &Arc<NodeServer>, route: WebRoute) -> Result<Response, Problem> {
+    let WebRoute { view, ref version, target, request, started } = route;
     let lease_wait = CATCH_UP_TIMEOUT.min(super::timeout(&server.timings, version, request.headers())?);
     let view = require_lease(server, view, version, started + lease_wait).await?;
     let mut guest_headers = admit(server, &view, version, &target, request.headers()).await?.headers;

@@ -7,7 +7,7 @@ pub(crate) mod stream;
 use std::sync::Arc;
 
 use axum::body::{Body, HttpBody as _};
-use axum::extract::{Request, State};
+use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Redirect, Response};
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 
 use super::live::subscription::StoredRequest;
 use super::live::{feed, upgrade};
-use super::{CallTarget, check_key, conformance, gateway, percent_decode, respond};
+use super::{CallTarget, check_key, conformance, percent_decode, respond};
 use crate::calls::lookup::not_deployed;
 use crate::calls::outcome::CallResponse;
 use crate::calls::request::CallKind;
@@ -29,26 +29,34 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::{View, Workload};
 
-/// Handles a request and relays the component's response.
-pub async fn serve(State(server): State<Arc<NodeServer>>, mut request: Request) -> Response {
+/// The destination of a request.
+pub(super) struct WebRoute {
+    pub(super) view: Arc<View>,
+    pub(super) version: Arc<Workload>,
+    pub(super) target: CallTarget,
+    pub(super) request: Request,
+    pub(super) started: Instant,
+}
+
+/// Finds the version and the key for a request. The error is the response to send instead.
+pub(super) async fn resolve(server: &NodeServer, request: Request) -> Result<WebRoute, Response> {
     let started = Instant::now();
     if let Some(location) = trailing_slash_redirect(&request) {
-        return Redirect::temporary(&location).into_response();
+        return Err(Redirect::temporary(&location).into_response());
     }
     let name = request.uri().path().strip_prefix(WEB_PREFIX).unwrap_or_default().split('/').next();
     let view = server.router.view_for_workload(name.unwrap_or_default()).await;
-    let target = match parse_target(&server, &view, &request) {
-        Ok(target) => target,
-        Err(problem) => return problem.into_response(),
-    };
+    let target = parse_target(server, &view, &request).map_err(Problem::into_response)?;
     let host = request.extensions().get::<RoutedByHost>().map(|root| root.host.as_str());
-    let version = match resolve_version(&server, &view, &target, host).await {
-        Ok(version) => version,
-        Err(problem) => return respond(&server, &target.workload, Err(problem), None, started),
-    };
-    if version.spec.is_gateway() {
-        return gateway::serve(server, view, version, target, request, started).await;
+    match resolve_version(server, &view, &target, host).await {
+        Ok(version) => Ok(WebRoute { view, version, target, request, started }),
+        Err(problem) => Err(respond(server, &target.workload, Err(problem), None, started)),
     }
+}
+
+/// Runs a request on the owner of its key, and relays the component's response.
+pub(super) async fn serve(server: Arc<NodeServer>, route: WebRoute) -> Response {
+    let WebRoute { view, version, target, mut request, started } = route;
     let session = session::strip_key(&target, request.headers_mut());
     let mut response = match upgrade::is_requested(request.headers()) {
         true => Box::pin(upgrade::open(server, target, request, started)).await,
@@ -97,8 +105,8 @@ async fn relay(
     component_response(&server, &workload, result, body, head, started)
 }
 
-/// Builds the response from a component's answer, and from its `body` if that is streamed. `head` says whether
-/// the request's method was `HEAD`.
+/// Builds the response from a component's answer, and from its `body` if that is streamed. `head` says
+/// whether the request's method was `HEAD`.
 pub(super) fn component_response(
     server: &NodeServer,
     workload: &str,

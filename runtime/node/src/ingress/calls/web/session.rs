@@ -109,6 +109,7 @@ mod tests {
             kind: CallKind::Call,
             forwarded_headers: Vec::new(),
             is_preflight: false,
+            gateway: None,
         }
     }
 

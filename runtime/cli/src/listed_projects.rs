@@ -1,48 +1,15 @@
-//! `[gateway]` in `shardloom.toml`: a gateway's files, and the projects that are deployed with it.
+//! The projects that a gateway lists in `workloads`, which are built and deployed with it.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
-use serde::{Deserialize, Serialize};
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::grant::Grant;
-use shardloom_protocol::key_from::KeyFrom;
 
 use crate::project::{PROJECT_FILE, Project, ProjectKind};
 
-/// Paths are relative to `shardloom.toml`.
-#[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize, Serialize)]
-#[serde(deny_unknown_fields, default)]
-pub(crate) struct GatewayOptions {
-    /// The directory of the files to serve.
-    pub(crate) assets: Option<PathBuf>,
-    /// A shell command that generates `assets`.
-    pub(crate) build: Option<String>,
-    /// The file in `assets` for navigations that the handler answers with 404.
-    pub(crate) fallback: Option<String>,
-    /// The directories of the projects that the gateway calls.
-    pub(crate) workloads: Vec<PathBuf>,
-}
-
 impl Project {
-    pub(crate) fn is_gateway(&self) -> bool {
-        self.deploy.key_from == Some(KeyFrom::None)
-    }
-
-    pub(crate) fn check_gateway_options(&self) -> anyhow::Result<()> {
-        let GatewayOptions { assets, build, fallback, .. } = &self.gateway;
-        ensure!(
-            self.is_gateway() || self.gateway == GatewayOptions::default(),
-            "[gateway] requires `key_from = \"none\"` in [deploy]"
-        );
-        ensure!(
-            assets.is_some() || (build.is_none() && fallback.is_none()),
-            "`build` and `fallback` in [gateway] require `assets`"
-        );
-        Ok(())
-    }
-
     /// Returns the projects of one deploy in order, each with its directory: those that this project lists,
     /// and then itself, with a grant for each of them.
     pub(crate) fn with_listed(mut self, directory: &Path) -> anyhow::Result<Vec<(PathBuf, Project)>> {

@@ -1,0 +1,59 @@
+//! Translates a Wrangler project to a gateway project, with a script of the JavaScript SDK.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context;
+use shardloom_api::text::decode;
+
+use super::javascript;
+use crate::commands::develop::embedded::TEMPLATES;
+use crate::commands::develop::new::write_file;
+use crate::commands::develop::sdk;
+use crate::project::{Language, PROJECT_FILE, Project, ProjectKind};
+
+const CONFIG_FILES: [&str; 3] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
+const GENERATED_DIRECTORY: &str = ".shardloom/wrangler";
+
+/// Returns whether the Wrangler file defines the project. A `shardloom.toml` without a `language` only adds
+/// options to it.
+pub(crate) fn is_project(directory: &Path) -> bool {
+    let has_language = || {
+        let text = decode(&fs::read(directory.join(PROJECT_FILE)).ok()?).ok()?;
+        Some(text.parse::<toml::Table>().ok()?.contains_key("language"))
+    };
+    CONFIG_FILES.iter().any(|name| directory.join(name).exists()) && has_language() != Some(true)
+}
+
+/// Returns the directory to build: the generated one for a Wrangler project, and otherwise `directory`.
+pub(crate) fn project_directory(directory: &Path) -> anyhow::Result<PathBuf> {
+    if !is_project(directory) {
+        return Ok(directory.to_owned());
+    }
+    let generated = directory.join(GENERATED_DIRECTORY);
+    write_sdk(&generated)?;
+    javascript::run_script(&generated, "wrangler-project.js", &directory.canonicalize()?)
+        .with_context(|| format!("cannot translate the Wrangler project {}", directory.display()))?;
+    Ok(generated)
+}
+
+/// Brings the generated project's SDK up to date with this binary.
+fn write_sdk(generated: &Path) -> anyhow::Result<()> {
+    let project = Project::new("wrangler-project", ProjectKind::Workload, Language::Javascript);
+    let mut files = sdk::files(&project, false)?;
+    let package = TEMPLATES.iter().find(|(path, _)| *path == "javascript/package.json.in");
+    files.extend(package.map(|(_, text)| ("package.json".to_owned(), text.replace("{name}", &project.name))));
+    files.insert(".gitignore".into(), "*\n".into());
+    for (name, text) in files {
+        let path = generated.join(name);
+        if fs::read_to_string(&path).is_ok_and(|current| current == text) {
+            continue;
+        }
+        let packages = generated.join("node_modules");
+        if path.ends_with("package.json") && packages.exists() {
+            fs::remove_dir_all(&packages).with_context(|| packages.display().to_string())?;
+        }
+        write_file(&path, &text)?;
+    }
+    Ok(())
+}
