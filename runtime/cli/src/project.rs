@@ -128,6 +128,12 @@ impl Project {
     /// Reads and validates the manifest of the project in `directory`.
     pub(crate) fn open(directory: &Path) -> anyhow::Result<Project> {
         let path = directory.join(PROJECT_FILE);
+        if !path.exists()
+            && let Ok(absolute) = directory.canonicalize()
+            && let Some(root) = absolute.ancestors().find(|parent| parent.join(PROJECT_FILE).exists())
+        {
+            bail!("{} not found; the enclosing project is {}", path.display(), root.display());
+        }
         let text = match std::fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => bail!(

@@ -18,6 +18,19 @@ pub fn lookup_workload(view: &View, name: &str) -> Result<Arc<Workload>, Problem
     Ok(Arc::clone(workload))
 }
 
+/// Fails for a gateway, on which an operation for objects would have no effect.
+pub fn check_not_gateway(workload: &Workload) -> Result<(), Problem> {
+    if !workload.spec.is_gateway() {
+        return Ok(());
+    }
+    let mut message = format!("{} is a gateway, and has no objects", workload.name);
+    let targets = Vec::from_iter(workload.spec.invoked_workloads());
+    if !targets.is_empty() {
+        message.push_str(&format!(". Use the workloads that it calls: {}", targets.join(", ")));
+    }
+    Err(Problem::new(Code::BadRequest, message))
+}
+
 /// Checks that a workload is not being restored. Calls and listings must not see a partial restore.
 pub fn check_not_restoring(view: &View, name: &str) -> Result<(), Problem> {
     if view.restores.holds(name) {

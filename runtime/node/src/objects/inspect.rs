@@ -400,6 +400,7 @@ fn validate_changes(workload: &Workload, edit: &RowPatch) -> Result<RowChanges, 
 /// Returns the workload if it uses object scope. Also fails if it does not exist or is being restored.
 pub fn object_scoped_workload(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
     let workload = lookup::lookup_workload(&server.cluster.view(), name)?;
+    lookup::check_not_gateway(&workload)?;
     if workload.spec.state_scope == StateScope::Shard {
         let message = format!(
             "{name} uses shard scope, so it has no objects. To convert it, see `shardloom to-objects --help`"

@@ -17,6 +17,7 @@ use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::access::AuthorizedAction;
+use crate::calls::lookup::check_not_gateway;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -33,6 +34,12 @@ pub async fn set(
     change: SetFence,
 ) -> Result<(), Problem> {
     let is_fenced = change.id.is_some();
+    if is_fenced
+        && let Some(name) = &change.workload
+        && let Some(workload) = server.cluster.view().workloads.get(name)
+    {
+        check_not_gateway(workload)?;
+    }
     let entry =
         server.cluster.write_and_await_all_nodes(authorization, ControlCommand::SetFence(change)).await?;
     if is_fenced { settle_all(server, entry.index).await } else { Ok(()) }

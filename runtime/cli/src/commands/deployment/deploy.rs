@@ -10,11 +10,12 @@ use shardloom_api::manifest::Manifest;
 use shardloom_api::workloads::{Deploy as Deployed, SHOW};
 use shardloom_control::features;
 use shardloom_host::DeclaredSettings;
+use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::canary::CanaryShare;
 
 use super::application::{BuiltWorkload, describe_interruption};
+use super::gateway_links::GatewayLinks;
 use super::{differences, label_notice};
 use crate::client::Client;
 use crate::client_error::ClientError;
@@ -118,7 +119,7 @@ impl Deploy {
         }
         for workload in &workloads {
             label_notice::announce(&client, &workload.name, &base.require_labels, mode)?;
-            guard_access(&client, &workload.name, &workload.component, workload.spec()?, mode)?;
+            guard_access(&client, workload, mode)?;
         }
         let mut done = Vec::new();
         for workload in &workloads {
@@ -193,13 +194,9 @@ impl Deploy {
 
 /// Guards against a deploy that shortens history, or removes access restrictions because a flag was
 /// forgotten.
-fn guard_access(
-    client: &Client,
-    name: &str,
-    component: &Path,
-    mut spec: WorkloadSpec,
-    mode: PromptMode,
-) -> anyhow::Result<()> {
+fn guard_access(client: &Client, workload: &BuiltWorkload, mode: PromptMode) -> anyhow::Result<()> {
+    let BuiltWorkload { name, component, options, .. } = workload;
+    let mut spec = workload.spec()?;
     // The upload reports a file that cannot be read.
     let Ok(component) = std::fs::read(component) else { return Ok(()) };
     let current = match client.read_resource(&SHOW, name) {
@@ -210,6 +207,14 @@ fn guard_access(
         }
         details => details?.value.workload.spec,
     };
+    if options.callers.is_none() && current.callers != AuthMode::Open {
+        let gateways = GatewayLinks::read(client, name).gateways.join(", ");
+        ensure!(
+            gateways.is_empty(),
+            "{NOT_DEPLOYED}: without --callers, anyone could call {name} and bypass the gateway {gateways}. \
+             Pass --callers token, or --callers open to allow that"
+        );
+    }
     // A class declares its internal methods itself. The node reports an invalid declaration.
     if let Ok(declared) = DeclaredSettings::from_component(&component) {
         declared.apply(&mut spec);

@@ -3,6 +3,7 @@
 mod application;
 pub(super) mod deploy;
 pub(super) mod differences;
+mod gateway_links;
 mod label_notice;
 pub(super) mod promote;
 pub(super) mod rollback;

@@ -4,6 +4,7 @@ use clap::Args;
 use shardloom_api::workloads::{ROLL_BACK, RollBackQuery, SHOW, VersionChange, WorkloadDetails};
 
 use super::differences;
+use super::gateway_links::GatewayLinks;
 use crate::client::{LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::prompt::PromptMode;
@@ -51,6 +52,7 @@ impl Rollback {
         if let Some(message) = differences::format_rollback(&response.value) {
             output::print_stderr(message);
         }
+        GatewayLinks::read(&client, name).note_unchanged_targets();
         Ok(())
     }
 }

@@ -6,6 +6,7 @@ use shardloom_api::Code;
 use shardloom_api::workloads::{STATE, State, UNDEPLOY, UndeployQuery};
 use shardloom_api::{messages, timers};
 
+use super::gateway_links::GatewayLinks;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::operation_client;
@@ -43,8 +44,16 @@ impl Undeploy {
             Err(ClientError::Rejected { problem, .. }) if problem.is(Code::Forbidden) => None,
             list => list?.and_then(|list| list.index),
         };
+        let mode = PromptMode::detect(self.yes);
+        let links = GatewayLinks::read(&client, &self.name);
+        if !links.gateways.is_empty() {
+            mode.guard(&format!(
+                "The calls of the gateway {} to {} will fail.",
+                links.gateways.join(", "),
+                self.name
+            ))?;
+        }
         if self.delete_state {
-            let mode = PromptMode::detect(self.yes);
             // A script does not wait for every shard to be counted.
             let state = if mode == PromptMode::Interactive {
                 self.describe_state(&client)?
@@ -61,7 +70,9 @@ impl Undeploy {
         global.output().print(&response.json, || match response.value.rows_deleted {
             Some(rows) => format!("undeployed {} and deleted {rows} row(s) of state", self.name),
             None => format!("undeployed {}; its state was kept", self.name),
-        })
+        })?;
+        links.note_unchanged_targets();
+        Ok(())
     }
 
     /// Describes what would be permanently deleted.

@@ -7,6 +7,7 @@ use shardloom_api::operations::{OperationSummary, OperationType};
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, Workload, WorkloadDetails};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::workload::{BodyMode, DeploySetting, HttpSpec, InstanceReuse, WorkloadSpec};
 
 use crate::client::Client;
@@ -195,7 +196,8 @@ fn deploy_flags(spec: &WorkloadSpec) -> Vec<String> {
 fn format_http(http: &HttpSpec) -> String {
     let reuse = if http.reuse == InstanceReuse::Always { ", reuse" } else { "" };
     let bodies = if http.bodies == BodyMode::Streamed { ", stream" } else { "" };
-    format!("{}{reuse}{bodies}", http.key_from)
+    let kind = if http.key_from == KeyFrom::None { "gateway".to_owned() } else { http.key_from.to_string() };
+    format!("{kind}{reuse}{bodies}")
 }
 
 fn format_config(config: &BTreeMap<String, String>) -> String {

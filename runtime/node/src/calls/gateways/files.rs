@@ -76,7 +76,10 @@ impl FileTable {
             None => headers.get(header::ACCEPT)?.to_str().ok()?.contains("text/html"),
         };
         let path = self.fallback.as_ref().filter(|_| is_navigation)?;
-        Some(self.files.get(path)?.respond(headers))
+        Some(
+            ([(header::VARY, "accept, sec-fetch-mode")], self.files.get(path)?.respond(headers))
+                .into_response(),
+        )
     }
 }
 

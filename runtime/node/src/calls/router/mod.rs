@@ -46,7 +46,7 @@ use self::wait::{RECHECK_INTERVAL, REJECTED_RETRY_DELAY, rejection_problem};
 use super::cancel_handle::CancelHandle;
 use super::follow_up::FollowUp;
 use super::in_flight::InFlightLimiter;
-use super::lookup::{ShardLookupError, lookup_workload, shard_of};
+use super::lookup::{ShardLookupError, check_not_gateway, lookup_workload, shard_of};
 use super::object_key;
 use super::outcome::{CallLocation, CallOutcome, CallResponse};
 use super::records::CallRecords;
@@ -279,12 +279,7 @@ impl CallRouter {
             }
             let view = self.view_for_workload(name).await;
             let workload = lookup_workload(&view, name)?;
-            if workload.spec.is_gateway() {
-                return Err(Problem::new(
-                    Code::BadRequest,
-                    format!("{name} is a gateway, and has no objects"),
-                ));
-            }
+            check_not_gateway(&workload)?;
             if route_state.is_deleted(&view, &workload) {
                 return Err(state_deleted_problem(&workload.name));
             }

@@ -6,6 +6,7 @@ use shardloom_api::timers::{ManyTimers, TimerAck, TimerChange, TimerListQuery, T
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::SetPaused;
 
+use crate::calls::lookup::check_not_gateway;
 use crate::ingress::admin_request::AdminRequest;
 use crate::objects::timers::listing;
 use crate::problem::Problem;
@@ -37,6 +38,9 @@ pub async fn change_many(
 
 /// `POST /v1/workloads/{name}/pause`
 pub async fn pause(server: Arc<NodeServer>, request: AdminRequest) -> Result<TimerAck, Problem> {
+    if let Some(workload) = server.cluster.view().workloads.get(&request.parameter) {
+        check_not_gateway(workload)?;
+    }
     set_paused(&server, request, true).await
 }
 

@@ -43,7 +43,7 @@ use crate::access::{Identity, RunRequest, Trigger, check_access};
 use crate::admission::KeyPermit;
 use crate::calls::idempotency;
 use crate::calls::in_flight::{InFlightLimiter, InFlightPermit};
-use crate::calls::lookup::not_deployed;
+use crate::calls::lookup::{check_not_gateway, not_deployed};
 use crate::calls::outcome::{CallResponse, failure_outcome, failure_problem};
 use crate::calls::records::current_interval;
 use crate::calls::records::version_counts::SERVER_ERROR_STATUS_MIN;
@@ -212,6 +212,7 @@ pub(super) async fn execute(
         // A message to a wasi:http component uses its method as the path.
         _ if matches!(target.kind, CallKind::Send) => {}
         (true, false) => {
+            check_not_gateway(workload)?;
             let message = format!("{0} is an HTTP component: send requests to /w/{0}/", target.workload);
             return Err(Problem::new(Code::BadRequest, message));
         }

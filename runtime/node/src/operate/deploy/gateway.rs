@@ -10,10 +10,14 @@ use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// Checks the format level and the component's files.
-pub(super) async fn check(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
+/// Checks the format level and the component's files. Returns a warning, if there is one.
+pub(super) async fn check(
+    server: &NodeServer,
+    name: &str,
+    spec: &WorkloadSpec,
+) -> Result<Option<String>, Problem> {
     if spec.http.is_none() {
-        return Ok(());
+        return Ok(None);
     }
     if spec.is_gateway() {
         let is_reached = builds::wait_for_level(&server.cluster, features::GATEWAYS).await;
@@ -28,7 +32,10 @@ pub(super) async fn check(server: &NodeServer, name: &str, spec: &WorkloadSpec) 
         Some(_) if !spec.is_gateway() => {
             Err(bad_request(format!("{name} has files, which only a gateway serves: pass --key-from none")))
         }
-        _ => Ok(()),
+        Some(_) if spec.hosts.is_empty() => Ok(Some(format!(
+            "{name} has no --host, so its pages need relative links: /app.js is outside /w/{name}/"
+        ))),
+        _ => Ok(None),
     }
 }
 
@@ -55,5 +62,15 @@ pub(super) fn notes(view: &View, name: &str, spec: &WorkloadSpec) -> Vec<String>
         };
         Some(format!("the gateway {gateway} cannot call {target}, which {obstacle}"))
     };
-    pairs.filter_map(note).collect()
+    let previous = view.workloads.get(name).into_iter().flat_map(|current| current.spec.invoked_workloads());
+    let is_abandoned = |old: &&str| {
+        view.workloads.contains_key(*old) && spec.invoked_workloads().all(|target| target != *old)
+    };
+    let abandoned = previous.filter(is_abandoned).map(|old| {
+        format!(
+            "warning: {name} can no longer call {old}, which stays deployed and keeps its objects. A renamed \
+             workload starts empty. To go back, run `shardloom rollback {name}`"
+        )
+    });
+    pairs.filter_map(note).chain(abandoned).collect()
 }

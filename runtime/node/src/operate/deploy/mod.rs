@@ -368,7 +368,8 @@ async fn check_compatibility(
         (true, None) => {
             return bad_request(format!(
                 "{name} is an HTTP component and needs a key for each request: pass --key-from path:1, \
-                 header:NAME, query:NAME, cookie:NAME or whole-path, or --key-from none for a gateway"
+                 header:NAME, query:NAME, cookie:NAME or whole-path, or --key-from none for a gateway. \
+                 To use the options in shardloom.toml, deploy the project's directory"
             ));
         }
         (false, Some(_)) => {
@@ -388,7 +389,7 @@ async fn check_compatibility(
         return bad_request(format!("{name} is a {world}: --host {host} applies only to HTTP components"));
     }
     check_hosts(server, name, spec)?;
-    gateway::check(server, name, spec).await?;
+    let mut notes = Vec::from_iter(gateway::check(server, name, spec).await?);
     if imports_timers(&imports) || imports_calendar(&imports) {
         let level = if imports_calendar(&imports) { features::CALENDAR } else { features::TIMERS };
         let is_reached = builds::wait_for_level(&server.cluster, level).await;
@@ -461,7 +462,6 @@ async fn check_compatibility(
             "{name} does not import an interface for sending queries: remove --grant {grant}"
         ));
     }
-    let mut notes = Vec::new();
     if spec.timeout_ms.is_some_and(|ms| Duration::from_millis(ms.into()) > TIMEOUT_MAX) {
         notes.push(format!("{name} has a timeout above the maximum: its calls are stopped after 15 minutes"));
     }

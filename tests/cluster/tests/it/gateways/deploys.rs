@@ -68,6 +68,31 @@ fn interrupted_deploy_keeps_serving_and_can_be_repeated() {
 }
 
 #[test]
+fn commands_for_one_workload_name_the_others() {
+    with_gateway(1, &[], |cluster| {
+        for command in
+            [&["fence", "site"][..], &["pause", "site"], &["objects", "site"], &["call", "site", "a"]]
+        {
+            assert_fails(cluster.cli(command), "the workloads that it calls: live");
+        }
+        assert_fails(cluster.deploy("live", "live", &["--state-scope=object"]), "bypass the gateway site");
+        let gateway = artefacts::guest("gateway")?.display().to_string();
+        for (command, note) in [
+            (&["deploy", &gateway, "--name=site", "--key-from=none"][..], "can no longer call live"),
+            (&["rollback", "site"], "were not changed: live"),
+            (&["undeploy", "live"], "gateway site to live will fail"),
+        ] {
+            let output = cluster.cli_output(command)?;
+            assert!(
+                output.status.success() && String::from_utf8_lossy(&output.stderr).contains(note),
+                "{output:?}"
+            );
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn deploy_and_restore_need_format_level_11() {
     with_gateway(1, &[], |source| {
         add(source, 0, "a").send()?.ensure_ok()?;

@@ -11,6 +11,7 @@ use wasm_encoder::{ComponentSection, CustomSection};
 
 use super::javascript;
 use super::tool::{run, tool};
+use crate::output;
 use crate::project::{PROJECT_FILE, Project};
 use crate::source::SourceFile;
 
@@ -20,18 +21,27 @@ const LARGEST_SHOWN_MAX: usize = 5;
 /// Generates and reads the project's files. Returns the bytes to append to its component, if it has any.
 pub(super) fn pack(directory: &Path, project: &Project) -> anyhow::Result<Option<Vec<u8>>> {
     let Some(assets) = &project.gateway.assets else { return Ok(None) };
+    generate(directory, project)?;
+    let site = read(&directory.join(assets), project.gateway.fallback.as_deref())
+        .context("`assets` in [gateway]")?;
+    for name in ["_headers", "_redirects"].into_iter().filter(|name| site.files.contains_key(*name)) {
+        output::print_stderr(format!("note: the rules in {name} have no effect, and the file is public"));
+    }
+    let mut section = Vec::new();
+    CustomSection { name: SECTION.into(), data: postcard::to_stdvec(&site)?.into() }
+        .append_to_component(&mut section);
+    Ok(Some(section))
+}
+
+/// Runs the project's `build` command, if it has one.
+pub(super) fn generate(directory: &Path, project: &Project) -> anyhow::Result<()> {
     if let Some(command) = &project.gateway.build {
         if project.language.is_javascript() {
             javascript::install(directory)?;
         }
         run(tool("sh", directory).args(["-c", command])).with_context(|| format!("`{command}`"))?;
     }
-    let site = read(&directory.join(assets), project.gateway.fallback.as_deref())
-        .context("`assets` in [gateway]")?;
-    let mut section = Vec::new();
-    CustomSection { name: SECTION.into(), data: postcard::to_stdvec(&site)?.into() }
-        .append_to_component(&mut section);
-    Ok(Some(section))
+    Ok(())
 }
 
 /// Lists the files to serve, ordered by path.
@@ -103,6 +113,9 @@ fn check_limits(files: &[SourceFile]) -> anyhow::Result<()> {
 
 /// Text in another encoding gets no charset, so that its own declaration applies.
 fn content_type(path: &Path, contents: &[u8]) -> String {
+    if path.ends_with("apple-app-site-association") {
+        return "application/json".to_owned();
+    }
     let media_type = mime_guess::from_path(path).first_raw().unwrap_or("application/octet-stream");
     if media_type.starts_with("text/") && str::from_utf8(contents).is_ok() {
         format!("{media_type}; charset=utf-8")

@@ -47,7 +47,13 @@ pub(crate) fn project_component(
         }
         return Ok(component);
     }
-    match BuildStatus::check(directory, project)? {
+    let mut status = BuildStatus::check(directory, project)?;
+    if status == BuildStatus::Current && project.gateway.build.is_some() {
+        // The command may read anything, such as environment variables, so only its output shows a change.
+        super::assets::generate(directory, project)?;
+        status = BuildStatus::check(directory, project)?;
+    }
+    match status {
         _ if policy == BuildPolicy::Always => {}
         BuildStatus::Current => return Ok(component),
         _ if policy == BuildPolicy::UnlessCurrent => {}
