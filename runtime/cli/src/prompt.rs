@@ -33,6 +33,17 @@ impl PromptMode {
     }
 }
 
+/// Like [`PromptMode::guard`], but a script must pass `--yes`. Only for cases that no released script can
+/// reach.
+pub(crate) fn require_consent(yes: bool, consequences: &str) -> anyhow::Result<()> {
+    let mode = PromptMode::detect(yes);
+    ensure!(
+        yes || mode == PromptMode::Interactive,
+        "{consequences}\nNothing was changed. To proceed, pass --yes"
+    );
+    mode.guard(consequences)
+}
+
 /// Describes the consequences and asks for confirmation. Fails if the user declines.
 fn confirm(consequences: &str) -> anyhow::Result<()> {
     output::print_stderr(format!(

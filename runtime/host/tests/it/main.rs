@@ -24,6 +24,7 @@ mod faulty_table;
 mod faulty_weigher;
 mod favour_tenants;
 mod fixture;
+mod gateway;
 mod impure_shard_function;
 mod isolation;
 mod kv;

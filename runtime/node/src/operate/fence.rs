@@ -34,10 +34,10 @@ pub async fn set(
     change: SetFence,
 ) -> Result<(), Problem> {
     let is_fenced = change.id.is_some();
-    if is_fenced
-        && let Some(name) = &change.workload
-        && let Some(workload) = server.cluster.view().workloads.get(name)
-    {
+    let view = server.cluster.view();
+    // A fence from before the workload became a gateway can still be lifted.
+    let name = change.workload.as_ref().filter(|name| is_fenced || !view.fences.covers(name));
+    if let Some(workload) = name.and_then(|name| view.workloads.get(name)) {
         check_not_gateway(workload)?;
     }
     let entry =

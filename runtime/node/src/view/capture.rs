@@ -99,6 +99,7 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
     };
     view.update_from(state);
     view.warnings.extend(warnings::host_conflicts(&view));
+    view.warnings.extend(warnings::missing_gateway_targets(&view));
     view
 }
 

@@ -57,6 +57,15 @@ pub(crate) fn host_conflicts(view: &View) -> Vec<String> {
     warnings.collect()
 }
 
+/// Warns about each `invoke:` grant for a workload that is not deployed.
+pub(crate) fn missing_gateway_targets(view: &View) -> Vec<String> {
+    let missing = view.invokers.iter().filter(|(target, _)| !view.workloads.contains_key(*target));
+    let pairs = missing.flat_map(|(target, gateways)| gateways.iter().map(move |gateway| (gateway, target)));
+    pairs
+        .map(|(gateway, target)| format!("the gateway {gateway} calls {target}, which is not deployed"))
+        .collect()
+}
+
 /// Returns a warning for each quarantined node.
 pub(crate) fn quarantines(members: &BTreeMap<NodeId, Member>) -> impl Iterator<Item = String> {
     members.iter().filter_map(|(node, member)| {

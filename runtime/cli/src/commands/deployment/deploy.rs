@@ -15,7 +15,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_sharding::canary::CanaryShare;
 
 use super::application::{BuiltWorkload, describe_interruption};
-use super::gateway_links::GatewayLinks;
+use super::gateway_links::{GatewayLinks, guard_application};
 use super::{differences, label_notice};
 use crate::client::Client;
 use crate::client_error::ClientError;
@@ -91,7 +91,8 @@ pub struct Deploy {
     /// uses a missing import.
     #[arg(long)]
     allow_missing_imports: bool,
-    /// Do not ask for confirmation before the deploy weakens access, or `--require-label` moves shards.
+    /// Do not ask for confirmation before the deploy weakens access, shares or replaces a gateway's workload,
+    /// or moves shards for `--require-label`.
     #[arg(long, short)]
     yes: bool,
 }
@@ -117,6 +118,7 @@ impl Deploy {
                 check_level(&client, "a gateway", features::GATEWAYS).context(NOT_DEPLOYED)?;
             }
         }
+        guard_application(&client, &workloads, self.yes)?;
         for workload in &workloads {
             label_notice::announce(&client, &workload.name, &base.require_labels, mode)?;
             guard_access(&client, workload, mode)?;
@@ -212,7 +214,7 @@ fn guard_access(client: &Client, workload: &BuiltWorkload, mode: PromptMode) -> 
         ensure!(
             gateways.is_empty(),
             "{NOT_DEPLOYED}: without --callers, anyone could call {name} and bypass the gateway {gateways}. \
-             Pass --callers token, or --callers open to allow that"
+             Deploy its project directory, with `callers` in shardloom.toml. To allow that, pass --callers open"
         );
     }
     // A class declares its internal methods itself. The node reports an invalid declaration.

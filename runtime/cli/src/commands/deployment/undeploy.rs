@@ -10,7 +10,7 @@ use super::gateway_links::GatewayLinks;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::operation_client;
-use crate::prompt::PromptMode;
+use crate::prompt::{PromptMode, require_consent};
 
 /// Maximum number of messages and timers counted for the confirmation prompt, which is one page of each list.
 const LISTED_MAX: usize = 1_000;
@@ -30,7 +30,8 @@ pub struct Undeploy {
     /// Permanently delete the workload's state. This also works if the workload is already undeployed.
     #[arg(long)]
     delete_state: bool,
-    /// Do not prompt for confirmation. When not run in a terminal, the command warns and proceeds.
+    /// Do not prompt for confirmation. When not run in a terminal, the command warns and proceeds, unless it
+    /// would delete the state of a gateway's workload.
     #[arg(long, short)]
     yes: bool,
 }
@@ -47,11 +48,15 @@ impl Undeploy {
         let mode = PromptMode::detect(self.yes);
         let links = GatewayLinks::read(&client, &self.name);
         if !links.gateways.is_empty() {
-            mode.guard(&format!(
-                "The calls of the gateway {} to {} will fail.",
-                links.gateways.join(", "),
-                self.name
-            ))?;
+            let warning = format!(
+                "{} is in use by {}, whose calls to it will fail.",
+                self.name,
+                links.gateways.join(", ")
+            );
+            match self.delete_state {
+                true => require_consent(self.yes, &warning)?,
+                false => mode.guard(&warning)?,
+            }
         }
         if self.delete_state {
             // A script does not wait for every shard to be counted.

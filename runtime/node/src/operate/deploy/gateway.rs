@@ -66,10 +66,11 @@ pub(super) fn notes(view: &View, name: &str, spec: &WorkloadSpec) -> Vec<String>
     let is_abandoned = |old: &&str| {
         view.workloads.contains_key(*old) && spec.invoked_workloads().all(|target| target != *old)
     };
+    let version = view.workloads.get(name).map_or(0, |current| current.version);
     let abandoned = previous.filter(is_abandoned).map(|old| {
         format!(
-            "warning: {name} can no longer call {old}, which stays deployed and keeps its objects. A renamed \
-             workload starts empty. To go back, run `shardloom rollback {name}`"
+            "warning: {name} can no longer call {old}, which stays deployed and keeps its objects. To go back, \
+             run `shardloom rollback {name} --to {version}`"
         )
     });
     pairs.filter_map(note).chain(abandoned).collect()

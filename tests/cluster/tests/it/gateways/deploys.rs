@@ -61,7 +61,10 @@ fn interrupted_deploy_keeps_serving_and_can_be_repeated() {
             "5"
         );
 
-        assert_fails(cluster.deploy("gateway", "counter", &["--key-from=none"]), "state unreachable");
+        assert_fails(
+            cluster.deploy("gateway", "counter", &["--key-from=none", "--callers=token"]),
+            "state unreachable",
+        );
         assert_fails(cluster.deploy("counter", "other", &["--grant=invoke:live"]), "only a gateway");
         Ok(())
     });
@@ -70,17 +73,28 @@ fn interrupted_deploy_keeps_serving_and_can_be_repeated() {
 #[test]
 fn commands_for_one_workload_name_the_others() {
     with_gateway(1, &[], |cluster| {
-        for command in
-            [&["fence", "site"][..], &["pause", "site"], &["objects", "site"], &["call", "site", "a"]]
-        {
+        for command in [
+            &["fence", "site"][..],
+            &["unfence", "site"],
+            &["pause", "site"],
+            &["objects", "site"],
+            &["call", "site", "a"],
+        ] {
             assert_fails(cluster.cli(command), "the workloads that it calls: live");
         }
         assert_fails(cluster.deploy("live", "live", &["--state-scope=object"]), "bypass the gateway site");
+        assert_fails(cluster.cli(&["undeploy", "live", "--delete-state"]), "pass --yes");
+        cluster.deploy("gateway", "other", &["--key-from=none", "--grant=invoke:counter"])?;
+        deploy_gateway(cluster, &["--grant=invoke:old"])?;
+        for risk in ["counter is in use by other", "counter replaces old"] {
+            assert_fails(deploy_application(cluster, "callers = 'token'", &[]), risk);
+        }
+        assert!(cluster.cli(&["status"])?.contains("site calls old, which is not deployed"));
         let gateway = artefacts::guest("gateway")?.display().to_string();
         for (command, note) in [
             (&["deploy", &gateway, "--name=site", "--key-from=none"][..], "can no longer call live"),
             (&["rollback", "site"], "were not changed: live"),
-            (&["undeploy", "live"], "gateway site to live will fail"),
+            (&["undeploy", "live"], "live is in use by site"),
         ] {
             let output = cluster.cli_output(command)?;
             assert!(

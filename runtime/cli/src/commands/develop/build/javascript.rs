@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::bail;
+use anyhow::{Context, bail, ensure};
 
 use super::WIT;
 use super::tool::{run, succeeds, tool};
@@ -66,7 +66,11 @@ pub(super) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
 
 /// Runs one of the SDK's scripts in a project that has its own `package.json`.
 pub(super) fn run_script(directory: &Path, script: &str, argument: &Path) -> anyhow::Result<()> {
-    run(isolated_tool("node", &install(directory)?).arg(format!("{SCRIPTS}/{script}")).arg(argument))
+    let mut node = isolated_tool("node", &install(directory)?);
+    let status =
+        node.arg(format!("{SCRIPTS}/{script}")).arg(argument).status().context("cannot start Node.js")?;
+    ensure!(status.success(), "see the error above");
+    Ok(())
 }
 
 fn isolated_tool(program: &str, directory: &Path) -> Command {

@@ -33,7 +33,7 @@ pub(crate) fn project_directory(directory: &Path) -> anyhow::Result<PathBuf> {
     let generated = directory.join(GENERATED_DIRECTORY);
     write_sdk(&generated)?;
     javascript::run_script(&generated, "wrangler-project.js", &directory.canonicalize()?)
-        .with_context(|| format!("cannot translate the Wrangler project {}", directory.display()))?;
+        .context("cannot translate the Wrangler project")?;
     Ok(generated)
 }
 

@@ -218,10 +218,17 @@ mod tests {
                 let (directory, project) = (tempfile::tempdir().unwrap(), project(kind, language));
                 let files = files(&project, template).unwrap();
                 write(directory.path(), &project, &files).unwrap();
-                assert_eq!(Project::open(directory.path()).unwrap(), project);
+                let opened = Project::open(directory.path()).unwrap();
+                assert!(
+                    opened == project || (opened.is_gateway() && opened.name == project.name),
+                    "{opened:?}"
+                );
                 let readme = fs::read_to_string(directory.path().join(README)).unwrap();
                 assert!(readme.contains("greeter") && !readme.contains("{name}"), "{readme}");
                 match template {
+                    Some(_) if opened.is_gateway() => {
+                        assert!(opened.with_listed(directory.path()).unwrap().len() > 1)
+                    }
                     Some(_) => assert!(trial_commands(&files).next().is_some(), "no command in {readme}"),
                     None => assert!(!readme.contains('{'), "{readme}"),
                 }
