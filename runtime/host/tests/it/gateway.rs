@@ -8,7 +8,9 @@ use crate::web::{http_request, try_send};
 
 #[tokio::test]
 async fn only_stateless_instance_sees_upgrades_and_traps_on_state() {
-    let (fixture, limits, state) = (Fixture::new(), relaxed_limits(), TestState::default());
+    let fixture = Fixture::new();
+    let limits = relaxed_limits();
+    let state = TestState::default();
     let handler = fixture.handler("gateway").await;
     let request = |name: &str, value: &str| Request {
         headers: vec![(name.into(), value.into())],

@@ -41,27 +41,11 @@ pub(super) async fn check(
 
 /// Returns warnings about each pair of a gateway and a granted workload that this deploy is part of.
 pub(super) fn notes(view: &View, name: &str, spec: &WorkloadSpec) -> Vec<String> {
-    let targets = spec
-        .invoked_workloads()
-        .map(|target| (name, target, view.workloads.get(target).map(|workload| &workload.spec)));
+    let target_spec = |target| view.workloads.get(target).map(|workload| &workload.spec);
+    let as_gateway =
+        spec.invoked_workloads().filter_map(|target| grant_warning(name, target, target_spec(target)));
     let invokers = view.invokers.get(name).into_iter().flat_map(|invokers| invokers.iter());
-    let pairs = targets.chain(invokers.map(|gateway| (gateway.as_str(), name, Some(spec))));
-    let note = |(gateway, target, target_spec): (&str, &str, Option<&WorkloadSpec>)| {
-        let obstacle = match target_spec {
-            None => "is not deployed",
-            Some(spec) if spec.is_gateway() => "is a gateway",
-            Some(spec) => match spec.callers {
-                AuthMode::Token => return None,
-                AuthMode::Jwt { .. } => "requires a JWT",
-                AuthMode::Open => {
-                    return Some(format!(
-                        "clients can bypass the gateway {gateway}, because {target} has `--callers open`"
-                    ));
-                }
-            },
-        };
-        Some(format!("the gateway {gateway} cannot call {target}, which {obstacle}"))
-    };
+    let as_target = invokers.filter_map(|gateway| grant_warning(gateway, name, Some(spec)));
     let previous = view.workloads.get(name).into_iter().flat_map(|current| current.spec.invoked_workloads());
     let is_abandoned = |old: &&str| {
         view.workloads.contains_key(*old) && spec.invoked_workloads().all(|target| target != *old)
@@ -73,5 +57,23 @@ pub(super) fn notes(view: &View, name: &str, spec: &WorkloadSpec) -> Vec<String>
              run `shardloom rollback {name} --to {version}`"
         )
     });
-    pairs.filter_map(note).chain(abandoned).collect()
+    as_gateway.chain(as_target).chain(abandoned).collect()
+}
+
+/// Returns a warning if the gateway cannot call `target`, or does not protect it.
+fn grant_warning(gateway: &str, target: &str, target_spec: Option<&WorkloadSpec>) -> Option<String> {
+    let obstacle = match target_spec {
+        None => "is not deployed",
+        Some(spec) if spec.is_gateway() => "is a gateway",
+        Some(spec) => match spec.callers {
+            AuthMode::Token => return None,
+            AuthMode::Jwt { .. } => "requires a JWT",
+            AuthMode::Open => {
+                return Some(format!(
+                    "clients can bypass the gateway {gateway}, because {target} has `--callers open`"
+                ));
+            }
+        },
+    };
+    Some(format!("the gateway {gateway} cannot call {target}, which {obstacle}"))
 }

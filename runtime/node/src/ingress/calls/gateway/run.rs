@@ -185,7 +185,10 @@ impl HandlerRun {
     /// Records the guest's result, and converts it for the client.
     fn finish(&self, result: Result<Reply, CallError>) -> RunResult {
         let error = result.as_ref().err().cloned();
-        let (epoch, version, reply_source) = (Epoch(0), self.version.version, ReplySource::Now);
+        let version = self.version.version;
+        let reply_source = ReplySource::Now;
+        // A gateway runs on no shard, so it has no epoch.
+        let epoch = Epoch(0);
         match outcome::classify(result) {
             Ok(answer) => {
                 let outcome =
