@@ -4,9 +4,14 @@
 
 use std::io;
 use std::panic::resume_unwind;
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
+
+/// How long an idle blocking thread remains. The allocator keeps pages for each thread, and an idle thread
+/// never reclaims the blocks that others free in them. When it exits, the other threads can use its pages.
+const BLOCKING_IDLE_MAX: Duration = Duration::from_millis(20);
 
 /// The runtime for cluster coordination. Shuts down in the background when dropped.
 pub(crate) struct ControlThreads(Option<Runtime>);
@@ -14,6 +19,7 @@ pub(crate) struct ControlThreads(Option<Runtime>);
 impl ControlThreads {
     pub(crate) fn start(threads: usize) -> io::Result<ControlThreads> {
         let mut builder = Builder::new_multi_thread();
+        builder.thread_keep_alive(BLOCKING_IDLE_MAX);
         let runtime = builder.worker_threads(threads).thread_name("control").enable_all().build()?;
         Ok(ControlThreads(Some(runtime)))
     }
