@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use super::egress::Egress;
 use crate::calls::gateways::{Gateway, GatewayInstance};
+use crate::calls::in_flight::InFlightPermit;
 use crate::calls::outcome::{self, CallLocation, CallOutcome, CallResponse, Waiter};
 use crate::calls::records::CallRecorder;
 use crate::calls::records::failures::{FailureReport, request_failure};
@@ -86,12 +87,15 @@ pub(super) async fn execute(
     request.headers.splice(..0, length.map(|bytes| (header::CONTENT_LENGTH.to_string(), bytes.to_string())));
 
     let span = server.router.records.traces.start_call(&version.name, &request.method, &mut request.headers);
-    let result = start(server, version, Arc::clone(gateway), request, streams, timeout).await;
+    // A buffered body stays with its run, and a streamed one with the response.
+    let (for_run, for_response) =
+        if streams.is_none() { (Some(reservation), None) } else { (None, Some(reservation)) };
+    let result = start(server, version, Arc::clone(gateway), request, streams, for_run, timeout).await;
     if let Some(span) = span {
         calls::end_span(span, &result);
     }
     let answer = result?;
-    let body = part_receiver.map(|parts| match &answer.result {
+    let body = part_receiver.zip(for_response).map(|(parts, reservation)| match &answer.result {
         Ok(head) if grpc::is_trailers_only(&head.headers) => Body::empty(),
         _ => response_body(parts, reservation, None, grpc::unfinished_trailers(client_headers)),
     });
@@ -105,6 +109,7 @@ async fn start(
     gateway: Arc<Gateway>,
     request: GuestRequest,
     streams: Option<BodyStreams>,
+    reservation: Option<InFlightPermit>,
     timeout: Duration,
 ) -> RunResult {
     let started = Instant::now();
@@ -135,7 +140,7 @@ async fn start(
             None => {
                 let result = run.call(instance, &gateway).await;
                 // The client's next request must find the permit free.
-                drop(permit);
+                drop((permit, reservation));
                 let _ = reply.send(result);
             }
         }
