@@ -25,8 +25,8 @@ app.get("/api/rooms/:room{[a-z0-9-]{1,32}}", async (c) => {
 
 app.onError((error, c) => {
   if (error instanceof HTTPException) return c.text(error.message, error.status);
-  // A class has rejected the call, for example with `Conflict`.
-  if (error instanceof Refused) return new Response(error.detail, { status: error.status });
+  // A class has rejected the call, for example with `Conflict`. A 400 is a bug here, such as a missing method.
+  if (error instanceof Refused && error.status !== 400) return new Response(error.detail, { status: error.status });
   console.error(error);
   return c.text("Something went wrong. Try again.", error instanceof CallError ? 503 : 500);
 });

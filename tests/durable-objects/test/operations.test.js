@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { mkdtempSync, rmSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, before, describe, it } from "node:test";
@@ -72,6 +72,15 @@ describe("operating Durable Objects", () => {
   it("keeps the data when the deploy is repeated", async () => {
     await run("kept", ["put", "price", "number"]);
     await deployment.deploy();
+    assert.deepEqual(await run("kept", ["get", "price"]), ["number 1.5"]);
+  });
+
+  it("rejects a renamed class from a fresh checkout", async (t) => {
+    const checkout = mkdtempSync(join(tmpdir(), "shardloom-checkout-"));
+    t.after(() => rmSync(checkout, { recursive: true }));
+    writeFileSync(join(checkout, "wrangler.toml"), readFileSync(join(deployment.project, "wrangler.toml"), "utf8").replaceAll("Store", "Shop"));
+    writeFileSync(join(checkout, "worker.js"), "export class Shop {}\nexport default { fetch: () => new Response() };");
+    await assert.rejects(cluster.command("deploy", checkout), /would lose the class Store/);
     assert.deepEqual(await run("kept", ["get", "price"]), ["number 1.5"]);
   });
 

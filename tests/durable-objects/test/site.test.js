@@ -31,6 +31,11 @@ describe("a Wrangler project", () => {
     assert.match(await endpoint.json("/upload"), /does not support the binding UPLOADS \(r2_buckets\)/);
   });
 
+  it("logs an option that has no effect", async () => {
+    await endpoint.json("/read");
+    await until("the warning", async () => /ignores the stub option locationHint/.test(await cluster.command("logs", "site")));
+  });
+
   it("gives each workload the variables and its own secrets", async () => {
     const setSecret = (workload) => cluster.command("secrets", "set", workload, "API_KEY", "--file", resolve(PROJECT, "public/index.html"));
     await setSecret("site");

@@ -138,7 +138,10 @@ impl Protected for RunRequest {
         let reason = if self.version.spec.is_gateway() {
             "a gateway cannot call another gateway".to_owned()
         } else if !self.invokers.as_ref().is_some_and(|invokers| invokers.contains(gateway)) {
-            format!("list that project in `workloads` of [gateway], or deploy with --grant invoke:{workload}")
+            format!(
+                "if that name is correct, list its project in `workloads` of [gateway], or deploy with \
+                 --grant invoke:{workload}"
+            )
         } else if matches!(self.version.spec.callers, AuthMode::Jwt { .. }) {
             // Such a handler trusts the `authorization` header, which a gateway could set to anything.
             "that workload requires a JWT: deploy it with --callers token".to_owned()

@@ -55,5 +55,5 @@ export function classesOf(config, { workload, previousClasses, notes }) {
     if (!classes.includes(className)) throw binding.error("class_name", `is ${className}, which no migration creates. Add a new class to new_sqlite_classes. ${KEEP_NAME}`);
     namespaces[name] = className;
   }
-  return { classes, namespaces };
+  return { classes, deleted, namespaces };
 }

@@ -21,8 +21,9 @@ const pick = (values, keys) => Object.fromEntries(Object.entries(values).filter(
  * @param {Table} config The Wrangler file.
  * @param {Table} deploy
  * @param {string} name
+ * @param {string[]} classes Includes the deleted ones. The CLI compares them with those of the deployed version.
  */
-export function deployOptionsOf(config, deploy, name) {
+export function deployOptionsOf(config, deploy, name, classes) {
   const { values } = deploy.only([...GATEWAY_FIELDS, ...OBJECT_FIELDS, ...SHARED_FIELDS]);
   const vars = Object.entries({ ...config.table("vars").values, ...deploy.stringMap("config") });
   const cpuMs = config.table("limits").only(["cpu_ms"]).values.cpu_ms ?? CPU_MS;
@@ -46,6 +47,7 @@ export function deployOptionsOf(config, deploy, name) {
       host_only: ["alarm", "$wake"],
       ...pick(values, OBJECT_FIELDS),
       ...shared,
+      config: { ...shared.config, SHARDLOOM_CLASSES: classes.toSorted().join() },
       limits,
     },
   };

@@ -79,9 +79,9 @@ export function generateProject(root, output) {
   const allowsMissing = overrides.table("deploy").values.allow_missing_imports === true;
   const missingBindings = checkFields(config, { allowsMissing, notes });
   const main = mainOf(config, root);
-  const { classes, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
+  const { classes, deleted, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
   const assets = assetsOf(config, overrides.table("gateway"), { root, notes });
-  const options = deployOptionsOf(config, overrides.table("deploy"), name);
+  const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted]);
   /** @type {Omit<import("shardloom-cloudflare/manifest").Manifest, "directory">} */
   const manifest = {
     workload,

@@ -23,12 +23,15 @@ function read(name) {
   return typeof name === "symbol" || name in bindings ? Reflect.get(bindings, name) : setting(name, Error);
 }
 
+/** Omits the value that the build adds for the CLI. */
+const settingNames = () => settings().map(([name]) => name).filter((name) => name !== "SHARDLOOM_CLASSES");
+
 /** The bindings, followed by the configuration values and secrets. Those are read on demand, because the build has none. */
 export const env = new Proxy(bindings, {
   get: (_, name) => read(name),
   set: (_, name, value) => Reflect.set(bindings, name, value),
   has: (_, name) => read(name) !== undefined,
-  ownKeys: () => [...new Set([...Reflect.ownKeys(bindings), ...settings().map(([name]) => name)])],
+  ownKeys: () => [...new Set([...Reflect.ownKeys(bindings), ...settingNames()])],
   getOwnPropertyDescriptor(_, name) {
     if (name in bindings) return Reflect.getOwnPropertyDescriptor(bindings, name);
     const value = read(name);

@@ -35,7 +35,7 @@ export default {
     const { pathname, search } = new URL(request.url);
     if (!(pathname in ROUTES)) return env.ASSETS.fetch(request);
     try {
-      return Response.json(await ROUTES[pathname](VAULT.getByName(search)));
+      return Response.json(await ROUTES[pathname](VAULT.getByName(search, { locationHint: "weur" })));
     } catch (error) {
       return Response.json(error.message);
     }

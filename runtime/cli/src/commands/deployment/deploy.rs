@@ -15,7 +15,8 @@ use shardloom_protocol::digest::Digest;
 use shardloom_sharding::canary::CanaryShare;
 
 use super::application::{BuiltWorkload, describe_interruption};
-use super::gateway_links::{GatewayLinks, guard_application};
+use super::application_guard::{COPY_ADVICE, guard_application};
+use super::gateway_links::GatewayLinks;
 use super::{differences, label_notice};
 use crate::client::Client;
 use crate::client_error::ClientError;
@@ -91,7 +92,7 @@ pub struct Deploy {
     /// uses a missing import.
     #[arg(long)]
     allow_missing_imports: bool,
-    /// Do not ask for confirmation before the deploy weakens access, shares or replaces a gateway's workload,
+    /// Do not ask for confirmation before the deploy weakens access, may break a gateway's application,
     /// or moves shards for `--require-label`.
     #[arg(long, short)]
     yes: bool,
@@ -174,7 +175,7 @@ impl Deploy {
             ensure!(
                 listed.is_empty() || name == project.name,
                 "--name would rename only the gateway, and {name} would replace and share the workloads of {}. \
-                 For a separate copy, change `name` in each project",
+                 {COPY_ADVICE}",
                 project.name
             );
             for (directory, project) in listed {

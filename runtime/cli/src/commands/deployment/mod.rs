@@ -1,9 +1,10 @@
 //! Commands that deploy, configure and remove workloads.
 
 mod application;
+mod application_guard;
 pub(super) mod deploy;
 pub(super) mod differences;
-mod gateway_links;
+pub(crate) mod gateway_links;
 mod label_notice;
 pub(super) mod promote;
 pub(super) mod rollback;

@@ -8,8 +8,10 @@ use anyhow::{Context, ensure};
 use clap::{Args, Subcommand};
 use shardloom_api::secrets::{CHANGE, LIST, Secret, SecretsChange};
 use shardloom_api::text::decode;
+use shardloom_api::workloads;
 
-use crate::client::LONG_TIMEOUT;
+use super::gateway_links::GatewayLinks;
+use crate::client::{Client, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::output::print_stderr;
 use crate::table::{Align, Table};
@@ -78,6 +80,7 @@ impl Secrets {
                 let set = BTreeMap::from([(name.clone(), value)]);
                 let change = SecretsChange { set, remove: BTreeSet::new() };
                 let response = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
+                note_scope(&client, &workload, &name);
                 output.print(&response.json, || format!("set secret {name} for {workload}\n"))
             }
             SecretsAction::List { workload } => {
@@ -90,12 +93,31 @@ impl Secrets {
             SecretsAction::Remove { workload, names } => {
                 let change = SecretsChange { set: BTreeMap::new(), remove: names.iter().cloned().collect() };
                 let response = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
+                GatewayLinks::read(&client, &workload).note_unchanged_targets();
                 output.print(&response.json, || {
                     format!("removed secret(s) {} from {workload}\n", names.join(", "))
                 })
             }
         }
     }
+}
+
+/// Points out a workload name that may be mistyped, an overridden value, and the parts of an application that
+/// have their own secrets.
+fn note_scope(client: &Client, workload: &str, secret: &str) {
+    let Ok(deployed) = client.read(&workloads::LIST).map(|list| list.value) else { return };
+    match deployed.iter().find(|other| other.name == workload) {
+        None => print_stderr(format!(
+            "shardloom: warning: {workload} is not deployed; the secret applies once it is"
+        )),
+        Some(current) if current.spec.config.contains_key(secret) => {
+            print_stderr(format!(
+                "shardloom: warning: the secret overrides the configuration value {secret}"
+            ));
+        }
+        Some(_) => {}
+    }
+    GatewayLinks::find(&deployed, workload).note_unchanged_targets();
 }
 
 /// Reads the value from the file, a terminal prompt, or standard input.

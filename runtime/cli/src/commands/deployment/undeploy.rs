@@ -19,7 +19,7 @@ const ALL_STATE: &str = "all of its state";
 /// Remove a workload.
 ///
 /// Later calls to the workload fail. Its state is kept for the next deploy with the same name, unless you
-/// pass `--delete-state`.
+/// pass `--delete-state`. Its versions are discarded, so you cannot roll back to them.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom undeploy word-count
@@ -69,11 +69,17 @@ impl Undeploy {
 "This undeploys {} and permanently deletes {state}. Its secrets are deleted too, and so are the \
                  messages that it has yet to deliver, such as those to a fenced workload. A deploy or rollback \
                  cannot recover the data.", self.name))?;
+        } else if links.is_gateway {
+            mode.guard(&format!(
+                "This discards all versions of the gateway {}, with their files. A rollback cannot recover them.",
+                self.name
+            ))?;
         }
         let query = UndeployQuery { delete_state: self.delete_state, since };
         let response = client.request(&UNDEPLOY, &self.name, &query, &(), LONG_TIMEOUT)?;
         global.output().print(&response.json, || match response.value.rows_deleted {
             Some(rows) => format!("undeployed {} and deleted {rows} row(s) of state", self.name),
+            None if links.is_gateway => format!("undeployed {}", self.name),
             None => format!("undeployed {}; its state was kept", self.name),
         })?;
         links.note_unchanged_targets();

@@ -71,6 +71,30 @@ fn interrupted_deploy_keeps_serving_and_can_be_repeated() {
 }
 
 #[test]
+fn wrong_names_need_consent() {
+    with_gateway(1, &[], |cluster| {
+        deploy_application(cluster, "callers = 'token'", &["--host=site.example"])?;
+        let before = versions(cluster)?;
+        let gateway = "--key-from=none";
+        for (guest, name, flags, risk) in [
+            ("gateway", "site", &[gateway, "--host=stie.example"][..], "stop serving site.example"),
+            ("gateway", "copy", &[gateway, "--host=site.example", "--yes"], "so nothing was deployed"),
+            ("gateway", "copy", &[gateway, "--config=ROOMS=live"], "live, which belongs to site"),
+            ("live", "counter", &["--callers=token"], "code of live would replace that of counter"),
+        ] {
+            assert_fails(cluster.deploy(guest, name, flags), risk);
+        }
+        assert_eq!(versions(cluster)?, before);
+
+        // The consent lasts for later deploys.
+        for flag in ["--yes", "--timeout=5s"] {
+            cluster.deploy("gateway", "copy", &[gateway, "--config=ROOMS=live", flag])?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn commands_for_one_workload_name_the_others() {
     with_gateway(1, &[], |cluster| {
         for command in [
@@ -91,10 +115,17 @@ fn commands_for_one_workload_name_the_others() {
         }
         assert!(cluster.cli(&["status"])?.contains("site calls old, which is not deployed"));
         let gateway = artefacts::guest("gateway")?.display().to_string();
+        let backup = cluster.directory().join("backup").display().to_string();
+        cluster.cli(&["backup", &backup])?;
+        let secret = cluster.directory().join("my app/shardloom.toml").display().to_string();
         for (command, note) in [
             (&["deploy", &gateway, "--name=site", "--key-from=none"][..], "can no longer call live"),
             (&["rollback", "site"], "were not changed: live"),
+            (&["secrets", "set", "site", "a", "--file", &secret], "were not changed: live"),
+            (&["secrets", "set", "stie", "a", "--file", &secret], "stie is not deployed"),
+            (&["restore", &backup, "--workload=site", "--yes"], "objects of live, add --workload live"),
             (&["undeploy", "live"], "live is in use by site"),
+            (&["undeploy", "site"], "discards all versions"),
         ] {
             let output = cluster.cli_output(command)?;
             assert!(

@@ -30,6 +30,7 @@ use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use super::backup::describe_partial;
 use crate::client::Client;
+use crate::commands::deployment::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::upload::check_level;
@@ -290,6 +291,18 @@ impl Restore {
                 output::print_stderr(format!(
                     "shardloom: warning: the restore deletes the history of {}",
                     deployed.name
+                ));
+            }
+        }
+        for gateway in names.keys() {
+            for target in GatewayLinks::read(client, gateway)
+                .targets
+                .iter()
+                .filter(|target| !names.contains_key(*target))
+            {
+                output::print_stderr(format!(
+                    "shardloom: warning: {gateway} is a gateway, and has no data. To restore the objects of \
+                     {target}, add --workload {target}"
                 ));
             }
         }

@@ -1,0 +1,132 @@
+//! Stops a deploy that may break an application, because a name is mistyped or is only partly changed.
+
+use std::collections::BTreeMap;
+
+use anyhow::bail;
+use shardloom_protocol::workload::WorkloadSpec;
+
+use super::application::BuiltWorkload;
+use super::gateway_links::list_workloads;
+use crate::client::Client;
+use crate::prompt::require_consent;
+
+/// The configuration value in which the build of a Wrangler project lists its classes, including deleted
+/// ones.
+const CLASSES_SETTING: &str = "SHARDLOOM_CLASSES";
+pub(super) const COPY_ADVICE: &str =
+    "For a separate copy, change the names in `name`, `hosts`, `config` and `grants` of each project.";
+
+/// Compares the workloads of a deploy with the deployed ones.
+struct ApplicationGuard {
+    deployed: BTreeMap<String, WorkloadSpec>,
+    risks: Vec<String>,
+}
+
+/// Checks the workloads of one deploy, of which only the last can be a gateway.
+pub(super) fn guard_application(
+    client: &Client,
+    workloads: &[BuiltWorkload],
+    yes: bool,
+) -> anyhow::Result<()> {
+    let Some((last, listed)) = workloads.split_last() else { return Ok(()) };
+    let deployed =
+        list_workloads(client).into_iter().map(|workload| (workload.name, workload.spec)).collect();
+    let mut guard = ApplicationGuard { deployed, risks: Vec::new() };
+    let last_spec = last.spec()?;
+    if last_spec.is_gateway() {
+        guard.check_hosts(&last.name, &last_spec)?;
+        guard.check_references(&last.name, &last_spec, &last_spec);
+    } else {
+        guard.check_component_name(last);
+    }
+    for workload in listed {
+        let spec = workload.spec()?;
+        guard.check_new_target(&workload.name, &last.name, &last_spec);
+        guard.check_references(&workload.name, &spec, &last_spec);
+        guard.check_classes(&workload.name, &spec);
+    }
+    if guard.risks.is_empty() { Ok(()) } else { require_consent(yes, &guard.risks.join("\n")) }
+}
+
+impl ApplicationGuard {
+    fn check_hosts(&mut self, gateway: &str, spec: &WorkloadSpec) -> anyhow::Result<()> {
+        for (name, old) in &self.deployed {
+            if name == gateway && old.is_gateway() {
+                let removed = old.hosts.difference(&spec.hosts);
+                self.risks.extend(removed.map(|host| format!("{gateway} would stop serving {host}.")));
+            } else if let Some(host) = old.hosts.intersection(&spec.hosts).find(|_| name != gateway) {
+                bail!("the hostname {host} is in use by {name}, so nothing was deployed");
+            }
+        }
+        Ok(())
+    }
+
+    /// Detects a component that is deployed under the name of another part of its application.
+    fn check_component_name(&mut self, BuiltWorkload { name, component, .. }: &BuiltWorkload) {
+        let origin = component.file_stem().unwrap_or_default().to_string_lossy();
+        if origin != *name && self.deployed.values().any(|spec| invokes(spec, name) && invokes(spec, &origin))
+        {
+            self.risks
+                .push(format!("The code of {origin} would replace that of {name}, and run on its data."));
+        }
+    }
+
+    /// Detects a newly listed workload that belongs to another gateway, or that replaces one of this gateway.
+    fn check_new_target(&mut self, name: &str, gateway: &str, gateway_spec: &WorkloadSpec) {
+        let current = self.deployed.get(gateway);
+        if current.is_some_and(|current| invokes(current, name)) {
+            return;
+        }
+        if let Some(other) = self.gateway_of(name) {
+            self.risks.push(format!(
+                "{name} is in use by {other}. {gateway} would replace its code and share its data. {COPY_ADVICE}"
+            ));
+        }
+        let old_targets = current.into_iter().flat_map(WorkloadSpec::invoked_workloads);
+        let dropped = Vec::from_iter(old_targets.filter(|old| !invokes(gateway_spec, old))).join(", ");
+        if !dropped.is_empty() {
+            self.risks.push(format!("{name} replaces {dropped}, whose objects do not move to it."));
+        }
+    }
+
+    /// Detects a new grant or configuration value that names a workload of another application.
+    fn check_references(&mut self, name: &str, spec: &WorkloadSpec, gateway_spec: &WorkloadSpec) {
+        for target in self.deployed.keys().filter(|target| !invokes(gateway_spec, target)) {
+            let is_known = self.deployed.get(name).is_some_and(|old| mentions(old, target));
+            if !is_known
+                && mentions(spec, target)
+                && let Some(other) = self.gateway_of(target)
+            {
+                self.risks
+                    .push(format!("{name} refers to {target}, which belongs to {other}. {COPY_ADVICE}"));
+            }
+        }
+    }
+
+    fn check_classes(&mut self, name: &str, spec: &WorkloadSpec) {
+        let Some(old) = self.deployed.get(name) else { return };
+        for lost in classes(old).filter(|class| classes(spec).all(|new| new != *class)) {
+            self.risks.push(format!(
+                "{name} would lose the class {lost}, whose objects are stored under that name. To rename a \
+                 class, keep its name in the Wrangler file and write `export {{ NewName as {lost} }}`."
+            ));
+        }
+    }
+
+    fn gateway_of(&self, target: &str) -> Option<&String> {
+        self.deployed.iter().find(|(_, spec)| invokes(spec, target)).map(|(name, _)| name)
+    }
+}
+
+fn invokes(gateway: &WorkloadSpec, target: &str) -> bool {
+    gateway.invoked_workloads().any(|name| name == target)
+}
+
+fn mentions(spec: &WorkloadSpec, target: &str) -> bool {
+    spec.config.values().any(|value| value == target)
+        || spec.grants.iter().any(|grant| grant.allows_messages(target) || grant.allows_queries(target))
+}
+
+fn classes(spec: &WorkloadSpec) -> impl Iterator<Item = &str> {
+    spec.config.get(CLASSES_SETTING).into_iter().flat_map(|list| list.split(','))
+}
