@@ -47,6 +47,7 @@ from shardloom_feed import Feed, NoFeed, Source, Stop, Update
 from shardloom_liveness import watch_node
 from shardloom_object import EventUpdate, ObjectStub, StateUpdate, Subscription, Target, subscribe, with_options
 from shardloom_owner_watch import PROBE_TIMEOUT_S, OwnerWatch
+from shardloom_process import ProcessLocal
 from shardloom_reconnect import TemporaryError, authorized, node_offset, rejection
 from shardloom_routing import FALLBACK_S_MIN, Router, Routing
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
@@ -160,7 +161,7 @@ class Client:
             raise ValueError("at least one node URL is required")
         self._nodes = [_Node(url, ssl_context) for url in urls]
         self._current = 0
-        self._router = Router(urls, routing)
+        self._router = ProcessLocal(lambda: Router(urls, routing))
         self._tries_max = tries_max
         self._token = token
 
@@ -315,6 +316,7 @@ class Client:
         retry_deadline = deadline if has_timeout else time.monotonic() + TIMEOUT_S
         is_repeatable = request.verb == "GET" or idempotency_key is not None
         can_fall_back = is_repeatable and self._tries_max > 1 and (timeout is None or timeout >= FALLBACK_S_MIN)
+        router = self._router.get()
         doubt = False
         refusals = 0
         tokens, needs_token = TokenSource(self._token, request.headers), True
@@ -327,16 +329,16 @@ class Client:
                     raise typed(token_error(cause, tries), doubt, tries) from cause
                 raise
             current = self._current
-            owner = self._router.owner(workload, key, can_fall_back) if tries == 1 else None
+            owner = router.owner(workload, key, can_fall_back) if tries == 1 else None
             at = current if owner is None else owner
             # A direct attempt bypasses the current node. If it fails, the failover starts from the current node.
             is_direct = at != current
             outcome = self._nodes[at].exchange(request, deadline, has_timeout, tries, is_direct and can_fall_back)
             if isinstance(outcome, Reply):
-                self._router.record_reply(workload, key, outcome.shard, outcome.headers.get("shardloom-node-http", ""))
+                router.record_reply(workload, key, outcome.shard, outcome.headers.get("shardloom-node-http", ""))
                 return outcome
             error, wait_min = outcome
-            self._router.record_failure(at, error.status)
+            router.record_failure(at, error.status)
             has_expired = not has_timeout and error.code == "deadline-exceeded"
             # A long call can lose its connection or its owner at any time, and then needs time for its retries.
             if not has_timeout and error.executed == "unknown":
@@ -456,8 +458,8 @@ class _Node:
         self._parts = parts
         self.origin = f"{parts.scheme}://{parts.netloc}"
         self.context = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
-        self._idle: deque[http.client.HTTPConnection] = deque()
-        self._owner_watch = OwnerWatch(self._open)
+        self._idle: ProcessLocal[deque[http.client.HTTPConnection]] = ProcessLocal(deque)
+        self._owner_watch = ProcessLocal(lambda: OwnerWatch(self._open))
 
     def exchange(
         self, request: _Request, deadline: float, has_timeout: bool, tries: int, fail_fast: bool
@@ -481,10 +483,10 @@ class _Node:
         except (OSError, http.client.HTTPException) as error:
             connection.close()
             return _unanswered("no-answer", f"{self.url}: {error or type(error).__name__}", "unknown"), 0.0
-        if response.will_close or len(self._idle) >= IDLE_MAX:
+        if response.will_close or len(self._idle.get()) >= IDLE_MAX:
             connection.close()
         else:
-            self._idle.append(connection)
+            self._idle.get().append(connection)
         received = {name.lower(): value for name, value in response.getheaders()}
         if response.status == 200:
             return Reply(content, received, tries)
@@ -492,7 +494,7 @@ class _Node:
 
     def _watch(self, call: socket.socket, has_timeout: bool, fail_fast: bool) -> contextlib.AbstractContextManager[None]:
         if fail_fast:
-            return self._owner_watch.watch(call)
+            return self._owner_watch.get().watch(call)
         return contextlib.nullcontext() if has_timeout else watch_node(self._open, call)
 
     def stream(self, request: _Request, silence: float, stop: Stop, tries: int) -> Generator[bytes, None, None]:
@@ -522,7 +524,7 @@ class _Node:
     def _connect(self, left: float) -> http.client.HTTPConnection:
         while True:
             try:
-                idle = self._idle.pop()
+                idle = self._idle.get().pop()
             except IndexError:
                 break
             if _is_open(idle):
@@ -544,8 +546,9 @@ class _Node:
         return connection
 
     def close(self) -> None:
-        while self._idle:
-            self._idle.pop().close()
+        idle = self._idle.get()
+        while idle:
+            idle.pop().close()
 
 
 def _is_open(idle: http.client.HTTPConnection) -> bool:

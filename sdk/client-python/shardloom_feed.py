@@ -13,6 +13,7 @@ from collections.abc import Callable, Generator, Iterator
 from dataclasses import dataclass
 from typing import Any, Literal
 
+from shardloom_process import ProcessGuard
 from shardloom_reconnect import HEALTHY_S, Backoff, TemporaryError
 
 #: The most that is held of one event. The state is a reply, which has at most 64 MiB.
@@ -160,6 +161,7 @@ class Feed:
         self._follower = _Follower(source, after or None, on_break)
         self._updates = self._follower.run()
         self._reading = threading.Lock()
+        self._process = ProcessGuard("subscription")
 
     @property
     def last_id(self) -> str | None:
@@ -168,6 +170,8 @@ class Feed:
 
     def close(self) -> None:
         """Ends the connection, and the loop that reads the feed. Any thread may do so."""
+        if self._process.is_inherited:
+            return
         self._follower.stop.set()
         # A reader that is under way wakes, and ends the generator itself.
         if self._reading.acquire(blocking=False):
@@ -180,6 +184,7 @@ class Feed:
         return self
 
     def __next__(self) -> Update:
+        self._process.check()
         with self._reading:
             return next(self._updates)
 

@@ -28,7 +28,6 @@ class OwnerWatch:
     def watch(self, call: socket.socket) -> Iterator[None]:
         """Shuts down the call's socket if the node stops responding or loses its lease during the block."""
         with self._lock:
-            # The thread does not survive a fork.
             if self._thread is None or not self._thread.is_alive():
                 self._thread = threading.Thread(target=self._run, name="shardloom-owner-watch", daemon=True)
                 self._thread.start()

@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from shardloom_errors import BadCall, CallError, InDoubt, Unavailable, typed
+from shardloom_process import ProcessGuard
 
 #: Bytes charged for each queued item in addition to its data, so that empty messages are bounded too.
 ITEM_BYTES = 128
@@ -52,6 +53,7 @@ class SocketState:
         #: The number of connections that have opened.
         self.connections = 0
         self.is_closing = False
+        self._process = ProcessGuard("WebSocket")
         self._changed = threading.Condition()
         self._inbox: deque[SocketUpdate] = deque()
         self._inbox_bytes = 0
@@ -81,6 +83,7 @@ class SocketState:
             has_space = self._is_writable and self._outbox_bytes < WRITE_BYTES_MAX
             return has_space or self.is_closing or self._failure is not None
 
+        self._process.check()
         with self._changed:
             if not self._changed.wait_for(is_ready, self.timeout):
                 cause = "the node did not read" if self._is_writable else "there was no connection"
@@ -97,6 +100,7 @@ class SocketState:
             return self.connections
 
     def receive(self, timeout: float | None) -> SocketUpdate | None:
+        self._process.check()
         with self._changed:
             if not self._changed.wait_for(lambda: self._inbox or self.is_closing or self._failure, timeout):
                 raise TimeoutError(f"no update within {timeout:g} s")
@@ -113,6 +117,8 @@ class SocketState:
             raise self._failure
 
     def start_closing(self) -> None:
+        if self._process.is_inherited:
+            return
         with self._changed:
             self.is_closing = True
             # Discard incoming messages from here on. Otherwise they could block the closing handshake.
@@ -122,6 +128,8 @@ class SocketState:
             self._notify()
 
     def close(self) -> None:
+        if self._process.is_inherited:
+            return
         with self._changed:
             self.start_closing()
             # The connection limits its closing handshake to `timeout`.
