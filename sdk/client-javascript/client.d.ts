@@ -89,7 +89,7 @@ export type Routing = "safe" | "all" | "off";
 export interface ClientOptions {
   /** Default: "safe". In every mode, the client contacts only the URLs that it was given. */
   routing?: Routing | undefined;
-  /** Maximum number of attempts per call or query. Default: 8. */
+  /** Maximum number of attempts per call or query. Default: 8, or the number of nodes plus one if that is more. */
   triesMax?: number;
   /** Sent with every request that has no `authorization` header. */
   token?: Token | undefined;

@@ -8,9 +8,8 @@
 // deadline. It needs nothing but `fetch`. In browsers `fetch` does not tell a node that refuses from an answer that was
 // lost, so there each counts as "may have run". A question writes nothing, so it is always safe to send again.
 
-import { forQuery, fromNetworkError, fromResponse, retryAfter, toError } from "./errors.js";
+import { forQuery, fromNetworkError, fromResponse, isReplyDiscarded, retryAfter, toError } from "./errors.js";
 import { Feed } from "./feed.js";
-import { watchNode } from "./liveness.js";
 import { objectProxy } from "./object.js";
 import { checkTimeout, warnOfUnknown } from "./options.js";
 import { OwnerWatch } from "./owner-watch.js";
@@ -45,6 +44,8 @@ const BACKOFF_MS_MAX = 1000;
 const TRY_MS_MIN = 50;
 /** The deadline of a call that uses the workload's timeout, which is at most 15 minutes. */
 const WORKLOAD_TIMEOUT_MS_MAX = 15 * 60_000 + TIMEOUT_MS;
+/** The default number of attempts, unless the list of nodes needs more. */
+const TRIES_MAX = 8;
 /** The longest delay that timers support. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 const DECODER = new TextDecoder("utf-8", { fatal: true });
@@ -88,11 +89,13 @@ export class Client {
   #ownerWatches;
   #current = 0;
 
-  constructor(servers, { triesMax = 8, token, WebSocket, routing = "safe", ...unknown } = {}) {
+  constructor(servers, { triesMax, token, WebSocket, routing = "safe", ...unknown } = {}) {
     warnOfUnknown(unknown);
-    this.#nodes = (typeof servers === "string" ? [servers] : [...servers]).map(nodeOrigin);
+    const origins = (typeof servers === "string" ? [servers] : [...servers]).map(nodeOrigin);
+    this.#nodes = [...new Set(origins)];
     if (this.#nodes.length === 0) throw new TypeError("at least one node URL is required");
-    this.#triesMax = triesMax;
+    // By default, there is an attempt for the owner and then one for each node.
+    this.#triesMax = triesMax === undefined ? Math.max(TRIES_MAX, this.#nodes.length + 1) : triesMax;
     this.#token = token;
     this.#WebSocket = WebSocket;
     this.#router = new Router(this.#nodes, routing);
@@ -160,7 +163,8 @@ export class Client {
     let retryDeadline = hasTimeout ? deadline : performance.now() + TIMEOUT_MS;
     const isRepeatable = request.method === "GET" || idempotencyKey !== undefined;
     const canFallBack = isRepeatable && this.#triesMax > 1 && (!hasTimeout || timeout >= FALLBACK_MS_MIN);
-    let untried = this.#nodes.length;
+    // The nodes that have not failed to respond to this call.
+    let candidates = [...this.#nodes.keys()];
     let doubt = false;
     let refusals = 0;
     const tokens = new TokenSource(this.#token, request.headers);
@@ -178,12 +182,11 @@ export class Client {
       const at = owner ?? this.#current;
       // A direct attempt bypasses the current node. If it fails, the failover starts from the current node.
       const isDirect = at !== this.#current;
-      if (!isDirect) untried--;
       const authorized = { ...request, headers: withToken(request.headers, token) };
-      let watch;
-      if (isDirect && canFallBack) watch = this.#ownerWatches[at].watch();
-      // Abandoning a hung node helps only if the call can be repeated on a node that has not been tried.
-      if (!isDirect && idempotencyKey !== undefined && untried > 0) watch = watchNode(this.#nodes[at]);
+      const alternatives = candidates.filter((node) => node !== at);
+      // Abandoning a hung node helps only if the call can be repeated on another one.
+      const failFast = canFallBack && tries < this.#triesMax && alternatives.length > 0;
+      const watch = failFast ? this.#ownerWatches[at].watch() : undefined;
       const attempt = exchange(this.#nodes[at] + target, authorized, { deadline, hasTimeout, hung: watch?.signal });
       const { reply, error: met, waitMin } = await attempt.finally(watch?.stop);
       if (reply) {
@@ -195,6 +198,7 @@ export class Client {
       if (signal?.aborted) this.#router.forgetOwner(workload, key);
       signal?.throwIfAborted();
       this.#router.recordFailure(at, met.status);
+      if (met.status === undefined) candidates = alternatives;
       // A long call can lose its connection or its owner at any time, and then needs time for its retries.
       const wasCutOff = met.executed === "unknown" && met.code !== "deadline-exceeded";
       if (!hasTimeout && wasCutOff) retryDeadline = Math.min(performance.now() + TIMEOUT_MS, deadline);
@@ -204,7 +208,7 @@ export class Client {
       needsToken = !doubt || error.status === 401;
       const isSafe = error.executed !== "unknown" || idempotencyKey !== undefined;
       const mayHelp = error.status === 401 ? tokens.rejected() : error.executed === "unknown";
-      const again = error.retryable || (isSafe && mayHelp);
+      const again = error.retryable || (isSafe && mayHelp && !isReplyDiscarded(error));
       if (!again || (!hasTimeout && error.code === "deadline-exceeded")) throw toError(error, doubt, tries);
       if (!isDirect) this.#current = (at + 1) % this.#nodes.length;
       refusals = !isDirect && error.code === "unreachable" ? refusals + 1 : 0;

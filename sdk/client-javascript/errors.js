@@ -26,6 +26,7 @@ const UNREACHABLE = new Set([
   "UND_ERR_CONNECT_TIMEOUT",
 ]);
 const IN_FLIGHT = "the deadline passed while the call was in flight, and it may still commit";
+const REPLY_DISCARDED = /executed, but its reply is (lost|no longer stored)/;
 const DECODER = new TextDecoder();
 
 export class CallError extends Error {
@@ -85,6 +86,14 @@ export function forQuery(failure) {
   if (failure.executed !== "unknown") return failure;
   const { status = 500 } = failure;
   return { ...failure, executed: "no", retryable: status >= 500 || status === 429 };
+}
+
+/**
+ * Returns true if the call ran and no retry can get its reply. Nodes report this only in `detail`.
+ * @param {Failure} failure
+ */
+export function isReplyDiscarded({ code, detail }) {
+  return code === "owner-lost" && REPLY_DISCARDED.test(detail);
 }
 
 /**

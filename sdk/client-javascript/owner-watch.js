@@ -1,4 +1,4 @@
-// Detects a hung or partitioned owner about as fast as a forwarding node would. All direct calls to a node share its probes.
+// Detects a hung or partitioned node about as fast as a forwarding node would. All calls to a node share its probes.
 
 import { probeNode } from "./liveness.js";
 

@@ -5,7 +5,7 @@ import { Placement, SHARD_COUNT_MAX } from "./placement.js";
 
 /** Time without direct calls after a node fails. It is long because a forward costs far less than a failed attempt. */
 const COOLDOWN_MS = 30_000;
-/** The shortest timeout that allows a retry after a hung owner: twice the time that `OwnerWatch` needs. */
+/** The shortest timeout that allows a retry after a hung node: twice the time that `OwnerWatch` needs. */
 export const FALLBACK_MS_MIN = 3000;
 /** Statuses that can mean that the node is cut off from its cluster. */
 const UNAVAILABLE = [502, 503, 504];

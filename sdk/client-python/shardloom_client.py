@@ -39,6 +39,7 @@ from shardloom_errors import (
     Unavailable,
     for_query,
     from_response,
+    is_reply_discarded,
     media_type,
     retry_after,
     typed,
@@ -49,7 +50,7 @@ from shardloom_object import EventUpdate, ObjectStub, StateUpdate, Subscription,
 from shardloom_owner_watch import PROBE_TIMEOUT_S, OwnerWatch
 from shardloom_process import ProcessLocal
 from shardloom_reconnect import TemporaryError, authorized, node_offset, rejection
-from shardloom_routing import FALLBACK_S_MIN, Router, Routing
+from shardloom_routing import FALLBACK_S_MIN, Router, Routing, distinct_urls
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
 from shardloom_socket_state import SocketUpdate
 from shardloom_token import Token, TokenSource, token_error
@@ -100,6 +101,8 @@ BACKOFF_S = 0.05
 BACKOFF_S_MAX = 1.0
 #: With less than this left there is no other try: it could hardly end, and would leave doubt.
 TRY_S_MIN = 0.05
+#: The default number of attempts, unless the list of nodes needs more.
+TRIES_MAX = 8
 #: Idle connections kept for each node.
 IDLE_MAX = 8
 #: A feed that is silent for so many seconds is broken: the node sends an id every 15 s.
@@ -151,18 +154,19 @@ class Client:
         self,
         servers: str | Iterable[str],
         *,
-        tries_max: int = 8,
+        tries_max: int | None = None,
         ssl_context: ssl.SSLContext | None = None,
         token: Token | None = None,
         routing: Routing = "safe",
     ) -> None:
-        urls = [servers] if isinstance(servers, str) else list(servers)
+        urls = distinct_urls([servers] if isinstance(servers, str) else servers)
         if not urls:
             raise ValueError("at least one node URL is required")
         self._nodes = [_Node(url, ssl_context) for url in urls]
         self._current = 0
         self._router = ProcessLocal(lambda: Router(urls, routing))
-        self._tries_max = tries_max
+        # By default, there is an attempt for the owner and then one for each node.
+        self._tries_max = max(TRIES_MAX, len(urls) + 1) if tries_max is None else tries_max
         self._token = token
 
     def call(
@@ -317,6 +321,8 @@ class Client:
         is_repeatable = request.verb == "GET" or idempotency_key is not None
         can_fall_back = is_repeatable and self._tries_max > 1 and (timeout is None or timeout >= FALLBACK_S_MIN)
         router = self._router.get()
+        # The nodes that have not failed to respond to this call.
+        candidates = set(range(len(self._nodes)))
         doubt = False
         refusals = 0
         tokens, needs_token = TokenSource(self._token, request.headers), True
@@ -333,12 +339,16 @@ class Client:
             at = current if owner is None else owner
             # A direct attempt bypasses the current node. If it fails, the failover starts from the current node.
             is_direct = at != current
-            outcome = self._nodes[at].exchange(request, deadline, has_timeout, tries, is_direct and can_fall_back)
+            # Abandoning a hung node helps only if the call can be repeated on another one.
+            fail_fast = can_fall_back and tries < self._tries_max and bool(candidates - {at})
+            outcome = self._nodes[at].exchange(request, deadline, has_timeout, tries, fail_fast)
             if isinstance(outcome, Reply):
                 router.record_reply(workload, key, outcome.shard, outcome.headers.get("shardloom-node-http", ""))
                 return outcome
             error, wait_min = outcome
             router.record_failure(at, error.status)
+            if error.status is None:
+                candidates.discard(at)
             has_expired = not has_timeout and error.code == "deadline-exceeded"
             # A long call can lose its connection or its owner at any time, and then needs time for its retries.
             if not has_timeout and error.executed == "unknown":
@@ -351,7 +361,7 @@ class Client:
             is_safe = error.executed != "unknown" or idempotency_key is not None
             may_help = tokens.rejected() if error.status == 401 else error.executed == "unknown"
             again = error.retryable or (is_safe and may_help)
-            if not again or has_expired:
+            if not again or has_expired or is_reply_discarded(error):
                 break
             if not is_direct:
                 self._current = (at + 1) % len(self._nodes)

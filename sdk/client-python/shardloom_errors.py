@@ -13,6 +13,7 @@ Executed = Literal["no", "rolled-back", "unknown"]
 EXCERPT_BYTES_MAX = 200
 
 _IN_FLIGHT = "the deadline passed while the call was in flight, and it may still commit"
+_REPLY_DISCARDED = ("executed, but its reply is lost", "executed, but its reply is no longer stored")
 
 
 class CallError(Exception):
@@ -114,6 +115,11 @@ def for_query(error: CallError, tries: int) -> CallError:
         error.executed = "no"
         error.retryable = error.status is None or error.status >= 500 or error.status == 429
     return typed(error, False, tries)
+
+
+def is_reply_discarded(error: CallError) -> bool:
+    """Returns true if the call ran and no retry can get its reply. Nodes report this only in `detail`."""
+    return error.code == "owner-lost" and any(phrase in error.detail for phrase in _REPLY_DISCARDED)
 
 
 def from_response(url: str, status: int, headers: Mapping[str, str], body: bytes) -> CallError:

@@ -1,4 +1,4 @@
-"""Detects a hung or partitioned owner about as fast as a forwarding node would."""
+"""Detects a hung or partitioned node about as fast as a forwarding node would."""
 
 import socket
 import threading
@@ -15,7 +15,7 @@ PROBE_TIMEOUT_S = 1.0
 
 
 class OwnerWatch:
-    """Watches all direct calls to one node, on a thread that exits when there are none."""
+    """Watches the repeatable calls to one node, on a thread that exits when there are none."""
 
     def __init__(self, connect: Connect) -> None:
         self._connect = connect

@@ -5,7 +5,7 @@ Nodes are identified by their index in the client's list, so a reply cannot intr
 
 import threading
 import time
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Literal, get_args
 from urllib.parse import urlsplit
 
@@ -16,7 +16,7 @@ Routing = Literal["safe", "all", "off"]
 
 #: Time without direct calls after a node fails. It is long because a forward costs far less than a failure.
 COOLDOWN_S = 30.0
-#: The shortest timeout that allows a retry after a hung owner: twice the time that `OwnerWatch` needs.
+#: The shortest timeout that allows a retry after a hung node: twice the time that `OwnerWatch` needs.
 FALLBACK_S_MIN = 3.0
 #: Statuses that can mean that the node is cut off from its cluster.
 UNAVAILABLE = (502, 503, 504)
@@ -66,6 +66,16 @@ class Router:
             if time.monotonic() >= self._cooldowns[node]:
                 self._cooldowns[node] = time.monotonic() + COOLDOWN_S
                 self._owners = {shard: owner for shard, owner in self._owners.items() if owner != node}
+
+
+def distinct_urls(servers: Iterable[str]) -> list[str]:
+    """Returns the first URL of each node, without surrounding whitespace."""
+    urls: dict[tuple[str, str, str], str] = {}
+    for server in servers:
+        url = server.strip()
+        parts = urlsplit(url)
+        urls.setdefault((parts.scheme, _host_and_port(url), parts.path or "/"), url)
+    return list(urls.values())
 
 
 def _host_and_port(url: str) -> str:

@@ -54,6 +54,14 @@ export async function serve(...script) {
   return { url: `http://127.0.0.1:${http.address().port}`, requests, tokens };
 }
 
+/** Serves every request with the handler. */
+export async function listen(handler) {
+  const http = createServer(handler);
+  await once(http.listen(0, "127.0.0.1"), "listening");
+  cleanups.push(() => http.close().closeAllConnections());
+  return { url: `http://127.0.0.1:${http.address().port}` };
+}
+
 /** Returns the URL of a port that was just released. */
 export async function closedPort() {
   const http = createServer();

@@ -1,0 +1,61 @@
+// Node lists, hung nodes and the number of attempts, against scripted servers.
+
+import assert from "node:assert/strict";
+
+import { Client, Unavailable } from "../client.js";
+import { closedPort, listen, problem, respond, serve, test } from "./servers.js";
+
+const OK = respond(200, "text/plain", "ok");
+const hung = () => listen(() => {});
+
+function clientOf(servers, options) {
+  const urls = servers.map(({ url }) => url);
+  return new Client(urls, options);
+}
+
+test("a query leaves a hung node", async () => {
+  const client = clientOf([await hung(), await serve(OK)]);
+  assert.equal((await client.ask("w", "k")).tries, 2);
+});
+
+test("an idempotent call leaves a hung node in every round", async () => {
+  const client = clientOf([await hung(), await serve(problem(503, "overloaded", "no", true), OK)]);
+  assert.equal((await client.call("w", "k", "", "", { idempotencyKey: "i" })).tries, 4);
+});
+
+test("a call waits if it cannot be retried elsewhere", async () => {
+  const node = await hung();
+  const dead = await closedPort();
+  const plain = clientOf([node, dead]).call("w", "k", "", "", { timeout: 3000 });
+  const idempotent = clientOf([dead, node]).call("w", "k", "", "", { timeout: 3000, idempotencyKey: "i" });
+  await Promise.all([
+    assert.rejects(plain, { tries: 1, message: /timeout/ }),
+    assert.rejects(idempotent, { tries: 2, message: /timeout/ }),
+  ]);
+});
+
+test("duplicate URLs count once", async () => {
+  const live = await serve(OK);
+  const { url } = await closedPort();
+  const client = new Client([url, `${url}/`, ` ${url} `, live.url]);
+  assert.equal((await client.call("w", "k")).tries, 2);
+});
+
+test("every URL gets an attempt by default", async () => {
+  const live = await serve(OK);
+  const dead = await Promise.all(Array.from({ length: 12 }, closedPort));
+  assert.equal((await clientOf([...dead, live]).call("w", "k")).text(), "ok");
+  await assert.rejects(clientOf([...dead, live], { triesMax: 8 }).call("w", "k"), Unavailable);
+});
+
+test("a discarded reply is not requested again", async () => {
+  for (const [detail, tries] of [
+    ["this call was already executed, but its reply is no longer stored: it was too large", 1],
+    ["the call was executed, but its reply is lost: it was too large to store", 1],
+    ["the call was executed, but this node cannot buffer its reply", 2],
+  ]) {
+    const body = JSON.stringify({ code: "owner-lost", executed: "unknown", retryable: false, detail });
+    const server = await serve(respond(502, "application/problem+json", body));
+    await assert.rejects(clientOf([server], { triesMax: 2 }).object("w", "k").add(), { name: "InDoubt", tries });
+  }
+});
