@@ -8,7 +8,7 @@
 // deadline. It needs nothing but `fetch`. In browsers `fetch` does not tell a node that refuses from an answer that was
 // lost, so there each counts as "may have run". A question writes nothing, so it is always safe to send again.
 
-import { forQuery, fromNetworkError, fromResponse, isReplyDiscarded, retryAfter, toError } from "./errors.js";
+import { forQuery, fromBodyError, fromNetworkError, fromResponse, isReplyDiscarded, retryAfter, toError } from "./errors.js";
 import { Feed } from "./feed.js";
 import { objectProxy } from "./object.js";
 import { checkTimeout, warnOfUnknown } from "./options.js";
@@ -16,6 +16,7 @@ import { OwnerWatch } from "./owner-watch.js";
 import { sleep } from "./reconnect.js";
 import { FALLBACK_MS_MIN, Router } from "./routing.js";
 import { Socket } from "./socket.js";
+import { toHeaders } from "./text.js";
 import { TokenSource, TokenTimeout, tokenFailure, withToken } from "./token.js";
 import { callTarget, componentTarget, nodeOrigin, pathTarget } from "./urls.js";
 
@@ -113,14 +114,13 @@ export class Client {
 
   #call(workload, key, method, body, { idempotencyKey, timeout, headers = {}, signal, ...unknown }) {
     warnOfUnknown(unknown);
-    const sent = new Headers(headers);
-    if (idempotencyKey !== undefined) sent.set("idempotency-key", idempotencyKey);
+    const sent = toHeaders(headers, idempotencyKey);
     const request = { method: "POST", body, headers: sent, signal };
     return this.#send({ workload, key: String(key), method }, request, timeout, idempotencyKey);
   }
 
   async ask(workload, key, method = "", { timeout = TIMEOUT_MS, headers = {}, signal } = {}) {
-    const request = { method: "GET", headers: new Headers(headers), cache: "no-store", signal };
+    const request = { method: "GET", headers: toHeaders(headers), cache: "no-store", signal };
     return this.#send({ workload, key: String(key), method }, request, timeout);
   }
 
@@ -243,7 +243,7 @@ async function exchange(url, request, { deadline, hasTimeout, hung }) {
     response = await fetch(url, { ...request, signal: stop.signal, redirect: "manual" });
     content = new Uint8Array(await response.arrayBuffer());
   } catch (error) {
-    return { error: fromNetworkError(origin, error, response !== undefined), waitMin: 0 };
+    return { error: response ? fromBodyError(origin, error) : fromNetworkError(origin, error, false), waitMin: 0 };
   } finally {
     clearTimeout(timer);
     for (const signal of signals) signal.removeEventListener("abort", abort);

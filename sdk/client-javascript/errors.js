@@ -119,6 +119,17 @@ export function fromNetworkError(origin, error, wasConnected) {
 }
 
 /**
+ * Describes an error that occurred while reading the body of a call's response.
+ * @param {string} origin
+ * @param {unknown} error
+ * @returns {Failure}
+ */
+export function fromBodyError(origin, error) {
+  const failure = fromNetworkError(origin, error, true);
+  return { ...failure, detail: `${failure.detail}; the response body is incomplete` };
+}
+
+/**
  * Describes an error response. One from a proxy or an HTTP component does not show whether the call ran.
  * @param {string} origin
  * @param {{ status: number, headers: Headers }} response

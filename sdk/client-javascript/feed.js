@@ -3,6 +3,7 @@
 import { REJECTION_BYTES_MAX, fromNetworkError, mediaType } from "./errors.js";
 import { Connection, ID, NoFeed, Parser } from "./events.js";
 import { HEALTHY_MS, Reconnector, SILENCE_MS, rejection } from "./reconnect.js";
+import { toHeaders } from "./text.js";
 import { withToken } from "./token.js";
 
 /** @typedef {import("./reconnect.js").Outcome} Outcome */
@@ -19,7 +20,7 @@ export class Feed {
   constructor(endpoint, { after = "", headers = {}, signal, silence = SILENCE_MS, onBreak }) {
     if (!ID.test(after)) throw new TypeError(`${JSON.stringify(after)} is not a valid event ID`);
     this.#lastId = after || undefined;
-    const requestHeaders = new Headers(headers);
+    const requestHeaders = toHeaders(headers);
     requestHeaders.set("accept", "text/event-stream");
     const reconnector = new Reconnector(endpoint, requestHeaders, this.#stop.signal, silence, onBreak);
     this.#updates = this.#run(reconnector, requestHeaders, silence, signal);

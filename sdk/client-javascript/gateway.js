@@ -3,6 +3,7 @@
 import { encodeArguments } from "./arguments.js";
 import { fromNetworkError, fromResponse, toError } from "./errors.js";
 import { objectProxy } from "./object.js";
+import { percentEncode, toHeaders } from "./text.js";
 import { innerTarget, pairsOf } from "./urls.js";
 
 export { BadCall, CallError, Conflict, Failed, GuestFault, InDoubt, Invalid, NotFound, Refused, Unavailable } from "./errors.js";
@@ -66,9 +67,8 @@ export function forward(request, workload, key, { subject, method = "", args = [
  * @param {GatewayCallOptions} options
  */
 async function send(target, body, { subject, idempotencyKey, timeout, headers: own, signal }) {
-  const headers = new Headers(own);
+  const headers = toHeaders(own, idempotencyKey);
   headers.set("shardloom-subject", encodeSubject(subject));
-  if (idempotencyKey !== undefined) headers.set("idempotency-key", idempotencyKey);
   if (timeout !== undefined && timeout < Infinity) headers.set("shardloom-timeout-ms", String(Math.ceil(timeout)));
   let response;
   let content;
@@ -92,7 +92,7 @@ async function send(target, body, { subject, idempotencyKey, timeout, headers: o
  */
 function encodeSubject(subject = "") {
   if (typeof subject !== "string") throw new TypeError("the subject must be a string, or undefined for an anonymous visitor");
-  return encodeURIComponent(subject);
+  return percentEncode("subject", subject);
 }
 
 /** @returns {never} */

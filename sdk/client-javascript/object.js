@@ -3,6 +3,7 @@
 import { encodeArguments } from "./arguments.js";
 import { toError } from "./errors.js";
 import { Subscription } from "./subscription.js";
+import { toHeaders } from "./text.js";
 
 /** Size of a generated idempotency key. With 32 hex digits, a retry gets the stored reply even with a new token. */
 const IDEMPOTENCY_KEY_BYTES = 16;
@@ -100,8 +101,8 @@ async function mayBeWorkflow({ client, workload, key }, { headers, signal }) {
  * @returns {Options}
  */
 function merge(outer, inner) {
-  const headers = new Headers(outer.headers);
-  new Headers(inner.headers).forEach((value, name) => headers.set(name, value));
+  const headers = toHeaders(outer.headers);
+  toHeaders(inner.headers).forEach((value, name) => headers.set(name, value));
   const signal = outer.signal && inner.signal ? AbortSignal.any([outer.signal, inner.signal]) : (inner.signal ?? outer.signal);
   const given = Object.entries(inner).filter(([, value]) => value !== undefined);
   return { ...inner, ...outer, ...Object.fromEntries(given), headers: Object.fromEntries(headers), signal };

@@ -7,6 +7,7 @@ import { fromNetworkError, toError } from "./errors.js";
 import { HEALTHY_MS, Reconnector, SILENCE_MS } from "./reconnect.js";
 import { SocketConnection, diagnoseHandshake, isWs } from "./socket-connection.js";
 import { Inbox, Outbox, notSent } from "./socket-queues.js";
+import { toHeaders } from "./text.js";
 
 /** Default time that `send` and `close` may wait. It is a call's default timeout, which outlasts a failover. */
 const TIMEOUT_MS = 10_000;
@@ -60,7 +61,7 @@ export class Socket {
     const { signal, onBreak, bufferBytes = BUFFER_BYTES } = options;
     const silence = Math.min(options.silence ?? SILENCE_MS, TIMER_MS_MAX);
     const timeout = Math.min(options.timeout ?? TIMEOUT_MS, TIMER_MS_MAX);
-    const headers = new Headers(options.headers);
+    const headers = toHeaders(options.headers);
     this.#WebSocket = constructor ?? globalThis.WebSocket;
     if (typeof this.#WebSocket !== "function") {
       const remedy = 'install the package "ws", and pass its constructor: new Client(servers, { WebSocket })';

@@ -1,5 +1,7 @@
 // Validates node URLs, and builds request targets (path and query).
 
+import { percentEncode } from "./text.js";
+
 /** @typedef {import("./client.js").Params} Params */
 
 /** @param {string} server */
@@ -23,7 +25,7 @@ export function callTarget(workload, key, method, params) {
   const reserved = pairs.find(([name]) => name === "method" || name === "key");
   if (reserved) throw new TypeError(`the URL parameter "${reserved[0]}" is reserved`);
   if (method !== "") pairs.unshift(["method", method]);
-  return withQuery(`/v1/call/${segment(workload)}/${segment(key)}`, pairs);
+  return withQuery(`/v1/call/${segment("workload", workload)}/${segment("key", key)}`, pairs);
 }
 
 /**
@@ -45,7 +47,7 @@ export function innerTarget(workload, key, method, params) {
  * @param {Params} [params]
  */
 export function componentTarget(workload, path, params) {
-  return pathTarget(`/w/${segment(workload)}`, path, params);
+  return pathTarget(`/w/${segment("workload", workload)}`, path, params);
 }
 
 /**
@@ -81,13 +83,16 @@ export function pairsOf(params) {
  * @param {string[][]} pairs
  */
 function withQuery(target, pairs) {
-  const query = pairs.map((pair) => pair.map(encodeURIComponent).join("=")).join("&");
+  const query = pairs.map(([name, value]) => `${encodeURIComponent(name)}=${percentEncode(name, value)}`).join("&");
   return query === "" ? target : `${target}${target.includes("?") ? "&" : "?"}${query}`;
 }
 
-/** @param {string} text */
-function segment(text) {
+/**
+ * @param {string} argument
+ * @param {string} text
+ */
+function segment(argument, text) {
   // URLs treat these as relative segments, even if they are percent-encoded.
   if (text === "." || text === "..") throw new TypeError(`fetch cannot send the key ${JSON.stringify(text)}`);
-  return encodeURIComponent(text);
+  return percentEncode(argument, text);
 }

@@ -53,6 +53,7 @@ from shardloom_reconnect import TemporaryError, authorized, node_offset, rejecti
 from shardloom_routing import FALLBACK_S_MIN, Router, Routing, distinct_urls
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
 from shardloom_socket_state import SocketUpdate
+from shardloom_text import check_header, url_segment
 from shardloom_token import Token, TokenSource, token_error
 
 __all__ = [
@@ -186,6 +187,7 @@ class Client:
         """
         sent = dict(headers or {})
         if idempotency_key is not None:
+            check_header("idempotency_key", idempotency_key)
             sent["idempotency-key"] = idempotency_key
         content = body.encode() if isinstance(body, str) else body
         request = _Request("POST", _target(workload, key, method), sent, content)
@@ -435,7 +437,7 @@ def _target(workload: str, key: str, method: str, params: Params = ()) -> str:
     for name, _ in pairs:
         if name in ("method", "key"):
             raise ValueError(f"the URL parameter {name!r} is reserved")
-    path = f"/v1/call/{quote(workload, safe='')}/{quote(key, safe='')}"
+    path = f"/v1/call/{url_segment('workload', workload)}/{url_segment('key', key)}"
     return _with_query(path, [("method", method), *pairs] if method else pairs)
 
 
@@ -444,7 +446,7 @@ def _component_target(workload: str, path: str, params: Params) -> str:
     if not path.startswith("/") or "#" in path or ".." in unquote(path.partition("?")[0]).split("/"):
         raise ValueError(f"{path!r} is not a valid path: expected /PATH or /PATH?QUERY")
     encoded = quote(path, safe="%/?:@!$&'()*+,;=")
-    return _with_query(f"/w/{quote(workload, safe='')}{encoded}", _pairs(params))
+    return _with_query(f"/w/{url_segment('workload', workload)}{encoded}", _pairs(params))
 
 
 def _pairs(params: Params) -> list[tuple[str, str]]:

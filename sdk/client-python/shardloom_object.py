@@ -60,16 +60,28 @@ class RemoteMethod:
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         target = self.target
+        idempotency_key = target.idempotency_key
+        if idempotency_key is None:
+            idempotency_key = secrets.token_hex(IDEMPOTENCY_KEY_BYTES)
         reply = target.client.call(
             target.workload,
             target.key,
             self.name,
             self.signature.write_arguments(args, kwargs),
             headers=target.headers,
-            idempotency_key=target.idempotency_key or secrets.token_hex(IDEMPOTENCY_KEY_BYTES),
+            idempotency_key=idempotency_key,
             timeout=target.timeout,
         )
         return self.signature.read_result(reply.body)
+
+
+def _dataclass_fields(value: object) -> dict[str, Any]:
+    if dataclasses.is_dataclass(value) and not isinstance(value, type):
+        return dataclasses.asdict(value)
+    raise TypeError(
+        f"an argument contains a value of type {type(value).__name__}, which is not JSON: "
+        "convert it to a string, number, list or dict"
+    )
 
 
 class _JsonSignature:
@@ -78,7 +90,7 @@ class _JsonSignature:
     def write_arguments(self, args: Sequence[Any], kwargs: Mapping[str, Any]) -> bytes:
         if kwargs:
             raise TypeError("keyword arguments require the object's class; pass them by position")
-        return json.dumps(args, separators=(",", ":"), allow_nan=False, default=dataclasses.asdict).encode()
+        return json.dumps(args, separators=(",", ":"), allow_nan=False, default=_dataclass_fields).encode()
 
     def read_result(self, body: bytes) -> Any:
         try:

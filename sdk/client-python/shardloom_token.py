@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 
 from shardloom_errors import CallError, Unavailable
+from shardloom_text import check_headers
 
 #: A bearer token, or a function that returns a fresh one.
 Token = str | Callable[[], str]
@@ -13,9 +14,10 @@ Token = str | Callable[[], str]
 
 class TokenSource:
     def __init__(self, token: Token | None, headers: Mapping[str, str]) -> None:
+        """An `authorization` header in the request's own `headers` overrides the token."""
+        check_headers(headers)
         #: The number of reconnects that a rejected token has caused.
         self.refreshes = 0
-        """An `authorization` header in the request's own `headers` overrides the token."""
         self._token = None if any(name.lower() == "authorization" for name in headers) else token
         self._headers = headers
         self._was_rejected = False

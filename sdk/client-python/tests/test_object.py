@@ -4,6 +4,7 @@ import socket
 import threading
 import unittest
 from dataclasses import dataclass
+from datetime import date
 from unittest.mock import patch
 
 from shardloom_client import Client, InDoubt, subscribe, with_options
@@ -89,3 +90,30 @@ class Objects(unittest.TestCase):
         ]:
             with self.assertRaisesRegex(TypeError, message):
                 mistake()
+
+    def test_empty_idempotency_key_is_not_replaced(self):
+        room = self.stub(ok(b"1"))
+        with_options(room.add, idempotency_key="")(1)
+        self.assertEqual([headers["idempotency-key"] for _, headers, _ in self.server.got], [""])
+
+    def test_argument_that_is_not_json_is_named(self):
+        room = self.stub(ok(b"1"))
+        for value, name in [(date.min, "date"), (Line(b""), "bytes"), ([{1}], "set"), (Line, "type")]:
+            with self.assertRaisesRegex(TypeError, f"of type {name},"):
+                room.say(value)
+
+    def test_text_that_cannot_be_sent_is_named(self):
+        room = self.stub(ok(b"1"))
+        headers = {"x-name": "日本"}
+        with Client(self.server.url) as client:
+            for mistake, message in [
+                (with_options(room.say, idempotency_key="日本"), "idempotency_key has a character"),
+                (lambda: client.ask("w", "k", headers=headers), "x-name"),
+                (lambda: client.follow("w", "k", headers=headers), "x-name"),
+                (lambda: client.connect("w", "k", headers=headers), "x-name"),
+                (lambda: client.call("w", "k", headers={"é": ""}), "name that is not ASCII"),
+                (lambda: client.call("w", "\ud83d"), "the key .* lone surrogate"),
+            ]:
+                with self.assertRaisesRegex(ValueError, message):
+                    mistake()
+            client.call("w", "日本", headers={"x-name": "é"})

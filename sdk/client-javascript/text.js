@@ -1,0 +1,37 @@
+// Encodes text for headers and URLs. The platform's own errors do not name the argument at fault.
+
+const NOT_LATIN_1 = /[\u0100-\uffff]/;
+
+/**
+ * Returns the headers for the options `headers` and `idempotencyKey`.
+ * @param {ConstructorParameters<typeof Headers>[0]} given
+ * @param {string} [idempotencyKey]
+ */
+export function toHeaders(given = {}, idempotencyKey) {
+  try {
+    const headers = new Headers(given);
+    if (idempotencyKey !== undefined) headers.set("idempotency-key", idempotencyKey);
+    return headers;
+  } catch (cause) {
+    const source = Object(given);
+    const entries = Symbol.iterator in source ? [...source] : Object.entries(source);
+    const invalid = entries.find((entry) => NOT_LATIN_1.test(String(entry)));
+    if (!invalid && !NOT_LATIN_1.test(idempotencyKey ?? "")) throw cause;
+    // The message omits the value, which may be a credential.
+    const option = invalid ? `headers[${JSON.stringify(invalid[0])}]` : "idempotencyKey";
+    throw new TypeError(`${option} has a character that an HTTP header cannot carry: percent-encode it`, { cause });
+  }
+}
+
+/**
+ * @param {string} argument The name of the text, for the error.
+ * @param {string} text
+ */
+export function percentEncode(argument, text) {
+  try {
+    return encodeURIComponent(text);
+  } catch (cause) {
+    if (!(cause instanceof URIError)) throw cause;
+    throw new TypeError(`the ${argument} is not valid Unicode: it contains a lone surrogate`, { cause });
+  }
+}
