@@ -187,6 +187,7 @@ pub fn replay(status: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
             Some(CallOutcome::Ran { epoch, version, given: ReplySource::Before, answer: Ok(reply) })
         }
         IdempotencyStatus::Replied(_, None) => {
+            // The clients stop retrying when they find the text before the colon.
             let message = "this call was already executed, but its reply is no longer stored: it was too large, \
                  newer replies replaced it, or the object was erased";
             Some(CallOutcome::Failed(Problem::new(Code::OwnerLost, message).with_epoch(epoch)))

@@ -52,6 +52,7 @@ pub fn find_outcome(
     Ok(Some((CallOutcome::Failed(Problem::new(Code::OwnerLost, message).with_epoch(epoch)), gate_position)))
 }
 
+/// The clients stop retrying when they find the text before the colon.
 const REPLY_LOST: &str = "the call was executed, but its reply is lost: it was too large to store, or \
     newer replies replaced it. Read the state instead of retrying";
 const IN_DOUBT: &str = "the call was lost in transit too long ago to determine whether it was executed. \
