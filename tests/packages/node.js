@@ -1,7 +1,7 @@
 // Builds handlers with the SDK and deploys them to a real node.
 
 import { execFile } from "node:child_process";
-import { mkdtempSync, rmSync, statSync } from "node:fs";
+import { mkdtempSync, readFileSync, rmSync, statSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { promisify } from "node:util";
@@ -107,6 +107,12 @@ export class TestNode {
    */
   async runs(workload, ...filters) {
     return JSON.parse(await this.cluster.command("workflow", "list", workload, "--json", "--limit", "10000", ...filters)).runs;
+  }
+
+  /** Returns the CPU time that a node has used. Linux only. */
+  cpuSeconds(index = 0) {
+    const fields = readFileSync(`/proc/${this.cluster.pid(index)}/stat`, "utf8").split(") ")[1].split(" ");
+    return (Number(fields[11]) + Number(fields[12])) / 100;
   }
 
   async stop() {

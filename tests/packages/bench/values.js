@@ -4,7 +4,6 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { createServer } from "node:http";
 import { resolve } from "node:path";
 
@@ -27,11 +26,6 @@ async function deploy(name, ...flags) {
   await node.cluster.command("deploy", path, "--limit", "deadline_ms=60000", "--timeout", "2m", ...flags);
 }
 
-function cpuSeconds() {
-  const fields = readFileSync(`/proc/${node.cluster.pid(0)}/stat`, "utf8").split(") ")[1].split(" ");
-  return (Number(fields[11]) + Number(fields[12])) / 100;
-}
-
 try {
   await deploy("document");
   const rounds = [];
@@ -44,9 +38,9 @@ try {
   await once(model.listen(0, "127.0.0.1"), "listening");
   const address = `127.0.0.1:${model.address().port}`;
   await deploy("token-count", "--grant", `http:${address}`);
-  const before = cpuSeconds();
+  const before = node.cpuSeconds();
   assert.equal(await node.call("token-count", "key", "count", [`http://${address}/`]), TOKENS);
-  console.log(`${TOKENS} tokens: ${(cpuSeconds() - before).toFixed(1)} s of CPU`);
+  console.log(`${TOKENS} tokens: ${(node.cpuSeconds() - before).toFixed(1)} s of CPU`);
 } finally {
   model.close();
   await node.stop();

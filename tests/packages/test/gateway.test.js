@@ -7,7 +7,7 @@ import { after, before, describe, it } from "node:test";
 import { WebSocket } from "ws";
 
 import { Client } from "../../../sdk/client-javascript/client.js";
-import { PATIENT_DEPLOYS, until } from "../../page/nodes.js";
+import { guest, PATIENT_DEPLOYS, until } from "../../page/nodes.js";
 import { TestNode } from "../node.js";
 
 const KEYS = ["..", ".", "../x", "a?b", "a/b#c", "%2e%2e", "é +"];
@@ -39,6 +39,14 @@ describe("a Hono gateway", { timeout: 600_000 }, () => {
 
   it("calls any key with its subject", async () => {
     for (const key of KEYS) assert.deepEqual(await add(key), { count: 1, key, caller });
+  });
+
+  it("shares its class with a Rust gateway that has no SDK", async () => {
+    await node.cluster.command("deploy", guest("gateway"), "--name", "rust", "--key-from", "none", "--grant", "invoke:target");
+    const call = async (method) => (await fetch(node.url(`/w/rust/v1/call/target/shared?method=${method}`), { method: "POST", headers: { "x-user": "ada" } })).json();
+    assert.deepEqual(await call("identify"), { key: "shared", caller: "gateway:rust/ada" });
+    assert.equal(await call("add"), 1);
+    assert.equal((await add("shared")).count, 2);
   });
 
   it("commits a repeated request once", async () => {
