@@ -116,12 +116,12 @@ export class Client {
     warnOfUnknown(unknown);
     const sent = toHeaders(headers, idempotencyKey);
     const request = { method: "POST", body, headers: sent, signal };
-    return this.#send({ workload, key: String(key), method }, request, timeout, idempotencyKey);
+    return this.#send({ workload, key, method }, request, timeout, idempotencyKey ?? undefined);
   }
 
   async ask(workload, key, method = "", { timeout = TIMEOUT_MS, headers = {}, signal } = {}) {
     const request = { method: "GET", headers: toHeaders(headers), cache: "no-store", signal };
-    return this.#send({ workload, key: String(key), method }, request, timeout);
+    return this.#send({ workload, key, method }, request, timeout);
   }
 
   follow(workload, key, method = "", options = {}) {
@@ -154,9 +154,10 @@ export class Client {
   }
 
   /** Without a timeout, the node applies the workload's timeout to each attempt. */
-  async #send({ workload, key, method }, request, timeout, idempotencyKey) {
+  async #send({ workload, key: givenKey, method }, request, timeout, idempotencyKey) {
     checkTimeout(timeout);
-    const target = callTarget(workload, key, method);
+    const target = callTarget(workload, givenKey, method);
+    const key = String(givenKey);
     const { signal } = request;
     const hasTimeout = timeout !== undefined;
     const deadline = performance.now() + Math.min(timeout ?? WORKLOAD_TIMEOUT_MS_MAX, TIMER_MS_MAX);
@@ -198,7 +199,11 @@ export class Client {
       if (signal?.aborted) this.#router.forgetOwner(workload, key);
       signal?.throwIfAborted();
       this.#router.recordFailure(at, met.status);
-      if (met.status === undefined) candidates = alternatives;
+      if (met.status === undefined) {
+        candidates = alternatives;
+        // Later calls avoid this node, even if this call cannot be retried.
+        if (this.#current === at) this.#current = (at + 1) % this.#nodes.length;
+      }
       // A long call can lose its connection or its owner at any time, and then needs time for its retries.
       const wasCutOff = met.executed === "unknown" && met.code !== "deadline-exceeded";
       if (!hasTimeout && wasCutOff) retryDeadline = Math.min(performance.now() + TIMEOUT_MS, deadline);

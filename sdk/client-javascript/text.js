@@ -3,14 +3,25 @@
 const NOT_LATIN_1 = /[\u0100-\uffff]/;
 
 /**
+ * Returns true for a value whose text is the same for all values of its kind.
+ * @param {unknown} value
+ */
+export function lacksText(value) {
+  return typeof value !== "string" && /^(undefined|null|NaN|\[object \w+\])$/.test(String(value));
+}
+
+/**
  * Returns the headers for the options `headers` and `idempotencyKey`.
  * @param {ConstructorParameters<typeof Headers>[0]} given
- * @param {string} [idempotencyKey]
+ * @param {string | null} [idempotencyKey]
  */
 export function toHeaders(given = {}, idempotencyKey) {
+  const hasKey = idempotencyKey !== undefined && idempotencyKey !== null;
+  // All such calls would share one key, and only the first would run.
+  if (hasKey && lacksText(idempotencyKey)) throw new TypeError(`idempotencyKey must be a string, not ${idempotencyKey}`);
   try {
     const headers = new Headers(given);
-    if (idempotencyKey !== undefined) headers.set("idempotency-key", idempotencyKey);
+    if (hasKey) headers.set("idempotency-key", idempotencyKey);
     return headers;
   } catch (cause) {
     const source = Object(given);

@@ -1,6 +1,6 @@
 // Validates node URLs, and builds request targets (path and query).
 
-import { percentEncode } from "./text.js";
+import { lacksText, percentEncode } from "./text.js";
 
 /** @typedef {import("./client.js").Params} Params */
 
@@ -21,11 +21,12 @@ export function nodeOrigin(server) {
  * @param {Params} [params]
  */
 export function callTarget(workload, key, method, params) {
+  if (lacksText(key)) console.warn(`shardloom: the key for ${workload} is not a string, so the request goes to the object "${key}"`);
   const pairs = pairsOf(params);
   const reserved = pairs.find(([name]) => name === "method" || name === "key");
   if (reserved) throw new TypeError(`the URL parameter "${reserved[0]}" is reserved`);
   if (method !== "") pairs.unshift(["method", method]);
-  return withQuery(`/v1/call/${segment("workload", workload)}/${segment("key", key)}`, pairs);
+  return withQuery(`/v1/call/${segment("workload", workload)}/${segment("key", String(key))}`, pairs);
 }
 
 /**

@@ -189,6 +189,8 @@ class Client:
         if idempotency_key is not None:
             check_header("idempotency_key", idempotency_key)
             sent["idempotency-key"] = idempotency_key
+        if isinstance(body, dict) and body:
+            raise TypeError("the body must be a string or bytes: encode a dict with json.dumps")
         content = body.encode() if isinstance(body, str) else body
         request = _Request("POST", _target(workload, key, method), sent, content)
         return self._send(workload, key, request, timeout, idempotency_key)
@@ -351,6 +353,9 @@ class Client:
             router.record_failure(at, error.status)
             if error.status is None:
                 candidates.discard(at)
+                # Later calls avoid this node, even if this call cannot be retried.
+                if self._current == at:
+                    self._current = (at + 1) % len(self._nodes)
             has_expired = not has_timeout and error.code == "deadline-exceeded"
             # A long call can lose its connection or its owner at any time, and then needs time for its retries.
             if not has_timeout and error.executed == "unknown":

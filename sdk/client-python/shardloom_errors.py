@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from collections.abc import Mapping
+from functools import partial
 from typing import Literal
 
 #: The outcome of a call: it did not run, it ran and its writes were discarded, or it may have run.
@@ -40,6 +41,10 @@ class CallError(Exception):
         self.retryable = retryable
         self.epoch = epoch
         self.tries = tries
+
+    def __reduce__(self) -> tuple[object, ...]:
+        # Process pools pickle errors, and the default would pass only the message to the constructor.
+        return partial(type(self), executed=self.executed), (self.code, self.detail), vars(self)
 
 
 class Refused(CallError):

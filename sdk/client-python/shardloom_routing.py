@@ -73,6 +73,8 @@ def distinct_urls(servers: Iterable[str]) -> list[str]:
     urls: dict[tuple[str, str, str], str] = {}
     for server in servers:
         url = server.strip()
+        if url.count("://") > 1:
+            raise ValueError(f"{url!r} has several URLs: pass them as a list")
         parts = urlsplit(url)
         urls.setdefault((parts.scheme, _host_and_port(url), parts.path or "/"), url)
     return list(urls.values())

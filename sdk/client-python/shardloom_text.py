@@ -6,6 +6,8 @@ from urllib.parse import quote
 
 def check_header(option: str, value: object) -> None:
     """Rejects text that a header cannot carry. The error omits the value, which may be a credential."""
+    if not isinstance(value, (str, bytes, bytearray, int)):
+        raise TypeError(f"{option} must be a string, not {type(value).__name__}")
     if isinstance(value, str) and not value.isascii() and max(value) > "\xff":
         raise ValueError(f"{option} has a character that an HTTP header cannot carry: percent-encode it")
 
@@ -20,5 +22,7 @@ def check_headers(headers: Mapping[str, str]) -> None:
 def url_segment(argument: str, text: str) -> str:
     try:
         return quote(text, safe="")
+    except TypeError:
+        raise TypeError(f"the {argument} must be a string, not {type(text).__name__}") from None
     except UnicodeEncodeError:
         raise ValueError(f"the {argument} is not valid Unicode: it contains a lone surrogate") from None

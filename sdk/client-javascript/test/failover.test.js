@@ -1,6 +1,7 @@
 // Node lists, hung nodes and the number of attempts, against scripted servers.
 
 import assert from "node:assert/strict";
+import { mock } from "node:test";
 
 import { Client, Unavailable } from "../client.js";
 import { closedPort, listen, problem, respond, serve, test } from "./servers.js";
@@ -58,4 +59,28 @@ test("a discarded reply is not requested again", async () => {
     const server = await serve(respond(502, "application/problem+json", body));
     await assert.rejects(clientOf([server], { triesMax: 2 }).object("w", "k").add(), { name: "InDoubt", tries });
   }
+});
+
+test("the next call avoids a node that did not respond", async () => {
+  const client = clientOf([await hung(), await serve(OK)]);
+  await assert.rejects(client.call("w", "k", "", "", { timeout: 200 }), { name: "InDoubt" });
+  assert.equal((await client.call("w", "k")).tries, 1);
+});
+
+test("a value without text never becomes an idempotency key", async () => {
+  const keys = [];
+  const server = await listen((request) => {
+    keys.push(request.headers["idempotency-key"]);
+    request.destroy();
+  });
+  const call = (idempotencyKey) => clientOf([server]).call("w", "k", "", "", { idempotencyKey });
+  await assert.rejects(call(null), { name: "InDoubt", tries: 1 });
+  for (const key of [{ id: 1 }, Promise.resolve("a"), NaN]) await assert.rejects(call(key), /idempotencyKey must be a string/);
+  assert.deepEqual(keys, [undefined]);
+});
+
+test("a key without text causes a warning", async () => {
+  const warn = mock.method(console, "warn", () => {});
+  await clientOf([await serve(OK)]).call("w", undefined).finally(() => warn.mock.restore());
+  assert.match(warn.mock.calls[0].arguments[0], /goes to the object "undefined"/);
 });

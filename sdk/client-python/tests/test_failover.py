@@ -1,9 +1,11 @@
 """Node lists, hung nodes and the number of attempts, against scripted servers."""
 
 import json
+import pickle
 import socket
 import time
 import unittest
+import uuid
 
 from shardloom_client import Client, InDoubt, Unavailable
 from test_client import OVERLOADED, OWNER_LOST, Server, ok, refusing
@@ -68,3 +70,23 @@ class Failover(unittest.TestCase):
             with self.assertRaises(InDoubt) as caught:
                 self.client(server.url, tries_max=2).call("w", "k", idempotency_key="i")
             self.assertEqual(caught.exception.tries, tries)
+
+    def test_next_call_avoids_a_node_that_did_not_respond(self):
+        client = self.client(self.hung(), self.serve(ok()).url)
+        with self.assertRaises(InDoubt):
+            client.call("w", "k", timeout=0.2)
+        self.assertEqual(client.call("w", "k").tries, 1)
+
+    def test_errors_can_be_pickled(self):
+        with self.assertRaises(Unavailable) as caught:
+            self.client(self.serve(OVERLOADED).url, tries_max=2).call("w", "k")
+        error = caught.exception
+        copy = pickle.loads(pickle.dumps(error))
+        self.assertEqual((type(copy), str(copy), vars(copy)), (type(error), str(error), vars(error)))
+
+    def test_wrong_arguments_are_named(self):
+        for name, value in [("key", 7), ("body", {"a": 1}), ("idempotency_key", uuid.uuid4())]:
+            with self.assertRaisesRegex(TypeError, f"{name} must be a string"):
+                self.client(refusing()).call("w", **{"key": "k", name: value})
+        with self.assertRaisesRegex(ValueError, "as a list"):
+            Client(f"{refusing()},{refusing()}")
