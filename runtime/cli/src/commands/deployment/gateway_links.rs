@@ -6,17 +6,17 @@ use crate::client::Client;
 use crate::output;
 
 #[derive(Default)]
-pub(crate) struct GatewayLinks {
+pub(super) struct GatewayLinks {
     pub(super) is_gateway: bool,
     /// The gateways that call the workload.
     pub(super) gateways: Vec<String>,
     /// The workloads that it calls, if it is a gateway.
-    pub(crate) targets: Vec<String>,
+    targets: Vec<String>,
 }
 
 impl GatewayLinks {
     /// Reads the links of the workload `name`, as far as the token can list them.
-    pub(crate) fn read(client: &Client, name: &str) -> GatewayLinks {
+    pub(super) fn read(client: &Client, name: &str) -> GatewayLinks {
         GatewayLinks::find(&list_workloads(client), name)
     }
 

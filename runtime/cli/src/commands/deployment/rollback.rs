@@ -57,7 +57,8 @@ impl Rollback {
     }
 }
 
-/// Returns a warning if the rollback target has weaker access restrictions than the current version.
+/// Returns a warning if the rollback target has weaker access restrictions than the current version, or
+/// lacks one of a gateway's hostnames.
 fn access_warning(details: &WorkloadDetails, to: Option<u64>) -> Option<String> {
     let find_version = |number: u64| details.versions.iter().find(|version| version.version == number);
     let current = find_version(details.workload.version)?;
@@ -66,7 +67,11 @@ fn access_warning(details: &WorkloadDetails, to: Option<u64>) -> Option<String> 
         return None;
     }
     let action = format!("the rollback to version {}", target.version);
-    let changes = access_changes::describe(&action, &details.workload.name, &current.spec, &target.spec);
+    let mut changes = access_changes::describe(&action, &details.workload.name, &current.spec, &target.spec);
+    if current.spec.is_gateway() {
+        let removed = current.spec.hosts.difference(&target.spec.hosts);
+        changes.extend(removed.map(|host| format!("{action} stops serving {host}")));
+    }
     (!changes.is_empty()).then(|| changes.join("\n"))
 }
 

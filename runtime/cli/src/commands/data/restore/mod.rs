@@ -30,7 +30,6 @@ use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use super::backup::describe_partial;
 use crate::client::Client;
-use crate::commands::deployment::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::upload::check_level;
@@ -286,22 +285,17 @@ impl Restore {
                  reordered, repeated or lost. To avoid that, add --workload {other}"
             ));
         }
-        for deployed in client.read(&shardloom_api::workloads::LIST)?.value {
-            if names.contains_key(&deployed.name) && deployed.spec.history_seconds.is_some() {
+        let deployed = client.read(&shardloom_api::workloads::LIST)?.value;
+        for workload in deployed.iter().filter(|workload| names.contains_key(&workload.name)) {
+            let name = &workload.name;
+            if workload.spec.history_seconds.is_some() {
                 output::print_stderr(format!(
-                    "shardloom: warning: the restore deletes the history of {}",
-                    deployed.name
+                    "shardloom: warning: the restore deletes the history of {name}"
                 ));
             }
-        }
-        for gateway in names.keys() {
-            for target in GatewayLinks::read(client, gateway)
-                .targets
-                .iter()
-                .filter(|target| !names.contains_key(*target))
-            {
+            for target in workload.spec.invoked_workloads().filter(|target| !names.contains_key(*target)) {
                 output::print_stderr(format!(
-                    "shardloom: warning: {gateway} is a gateway, and has no data. To restore the objects of \
+                    "shardloom: warning: {name} is a gateway, and has no data. To restore the objects of \
                      {target}, add --workload {target}"
                 ));
             }
