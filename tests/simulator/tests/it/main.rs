@@ -47,7 +47,9 @@ fn broken_link_is_survived_and_replays() {
 
 #[test]
 fn new_cluster_survives_blackouts() {
-    assert_passes("--seeds=6 --seconds=5 --scenario=calls,bootstrap --fault=blackout");
+    assert_passes("--seeds=3 --seconds=5 --scenario=calls --fault=blackout");
+    // This scenario cuts the power by itself.
+    assert_passes("--seeds=3 --seconds=5 --scenario=bootstrap");
 }
 
 #[test]
