@@ -47,7 +47,7 @@ export function deployOptionsOf(config, deploy, name, classes) {
       host_only: ["alarm", "$wake"],
       ...pick(values, OBJECT_FIELDS),
       ...shared,
-      config: { ...shared.config, SHARDLOOM_CLASSES: classes.toSorted().join() },
+      config: { ...shared.config, SHARDLOOM_CLASSES: [...classes].sort().join() },
       limits,
     },
   };
