@@ -6,7 +6,8 @@ from urllib.parse import quote
 
 def check_header(option: str, value: object) -> None:
     """Rejects text that a header cannot carry. The error omits the value, which may be a credential."""
-    if not isinstance(value, (str, bytes, bytearray, int)):
+    # http.client accepts any value with `encode`, such as a framework's lazy string.
+    if not (hasattr(value, "encode") or isinstance(value, (bytes, bytearray, memoryview, int))):
         raise TypeError(f"{option} must be a string, not {type(value).__name__}")
     if isinstance(value, str) and not value.isascii() and max(value) > "\xff":
         raise ValueError(f"{option} has a character that an HTTP header cannot carry: percent-encode it")

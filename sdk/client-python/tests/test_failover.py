@@ -6,6 +6,7 @@ import socket
 import time
 import unittest
 import uuid
+from collections import UserString
 
 from shardloom_client import Client, InDoubt, Unavailable
 from test_client import OVERLOADED, OWNER_LOST, Server, ok, refusing
@@ -90,3 +91,7 @@ class Failover(unittest.TestCase):
                 self.client(refusing()).call("w", **{"key": "k", name: value})
         with self.assertRaisesRegex(ValueError, "as a list"):
             Client(f"{refusing()},{refusing()}")
+
+    def test_header_can_be_a_lazy_string(self):
+        reply = self.client(self.serve(ok()).url).call("w", "k", headers={"x-name": UserString("a")})
+        self.assertEqual(reply.text, "ok")
