@@ -19,6 +19,11 @@ export function toHeaders(given = {}, idempotencyKey) {
   const hasKey = idempotencyKey !== undefined && idempotencyKey !== null;
   // All such calls would share one key, and only the first would run.
   if (hasKey && lacksText(idempotencyKey)) throw new TypeError(`idempotencyKey must be a string, not ${idempotencyKey}`);
+  for (const [name, value] of Array.isArray(given) ? given : Object.entries(given)) {
+    if (!hasKey && lacksText(value) && name.toLowerCase() === "idempotency-key") {
+      throw new TypeError(`headers[${JSON.stringify(name)}] must be a string, not ${value}`);
+    }
+  }
   try {
     const headers = new Headers(given);
     if (hasKey) headers.set("idempotency-key", idempotencyKey);

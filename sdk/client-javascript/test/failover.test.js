@@ -76,6 +76,9 @@ test("a value without text never becomes an idempotency key", async () => {
   const call = (idempotencyKey) => clientOf([server]).call("w", "k", "", "", { idempotencyKey });
   await assert.rejects(call(null), { name: "InDoubt", tries: 1 });
   for (const key of [{ id: 1 }, Promise.resolve("a"), NaN]) await assert.rejects(call(key), /idempotencyKey must be a string/);
+  for (const headers of [{ "Idempotency-Key": null }, [["idempotency-key", undefined]]]) {
+    await assert.rejects(clientOf([server]).call("w", "k", "", "", { headers }), /must be a string/);
+  }
   assert.deepEqual(keys, [undefined]);
 });
 
