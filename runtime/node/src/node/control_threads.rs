@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
 
-/// How long an idle blocking thread remains. The allocator keeps pages for each thread, and an idle thread
+/// The idle timeout of a blocking thread. The allocator keeps pages for each thread, and an idle thread
 /// never reclaims the blocks that others free in them. When it exits, the other threads can use its pages.
 const BLOCKING_IDLE_MAX: Duration = Duration::from_millis(20);
 
