@@ -51,9 +51,9 @@ from shardloom_owner_watch import PROBE_TIMEOUT_S, OwnerWatch
 from shardloom_process import ProcessLocal
 from shardloom_reconnect import TemporaryError, authorized, node_offset, rejection
 from shardloom_routing import FALLBACK_S_MIN, Router, Routing, distinct_urls
+from shardloom_sendable import check_header, url_segment
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
 from shardloom_socket_state import SocketUpdate
-from shardloom_text import check_header, url_segment
 from shardloom_token import Token, TokenSource, token_error
 
 __all__ = [

@@ -6,7 +6,7 @@ import re
 from collections.abc import Callable, Mapping
 
 from shardloom_errors import CallError, Unavailable
-from shardloom_text import check_headers
+from shardloom_sendable import check_headers
 
 #: A bearer token, or a function that returns a fresh one.
 Token = str | Callable[[], str]

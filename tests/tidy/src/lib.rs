@@ -12,6 +12,7 @@
 //! - [`width`]: comments that are too wide.
 //! - [`links`]: links between Markdown pages.
 //! - [`machine_traces`]: paths and hosts that are specific to an author's machine.
+//! - [`python_modules`]: module names that both Python packages use.
 //! - [`rules`]: the protocol rules in the code and in their documentation.
 
 pub mod code_map;
@@ -21,6 +22,7 @@ pub mod layers;
 pub mod links;
 pub mod machine_traces;
 pub mod node_layers;
+pub mod python_modules;
 pub mod rules;
 pub mod tree;
 pub mod width;

@@ -1,7 +1,7 @@
 //! Runs every check on the repository itself.
 
 use shardloom_tidy::{
-    Tree, code_map, cycles, files, layers, links, machine_traces, node_layers, rules, width,
+    Tree, code_map, cycles, files, layers, links, machine_traces, node_layers, python_modules, rules, width,
 };
 
 #[track_caller]
@@ -73,4 +73,9 @@ fn protocol_page_matches_rules() {
 #[test]
 fn cited_rules_exist() {
     assert_clean(rules::unknown_citations);
+}
+
+#[test]
+fn python_packages_share_no_module() {
+    assert_clean(python_modules::collisions);
 }
