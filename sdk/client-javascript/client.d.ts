@@ -41,6 +41,8 @@ export abstract class CallError extends Error {
   /** The HTTP status; undefined where there was no answer. */
   readonly status: number | undefined;
   readonly epoch: number | undefined;
+  /** The call's key, given or generated. Use it to repeat a call that is in doubt. */
+  readonly idempotencyKey: string | undefined;
   readonly tries: number;
 }
 /** The workload refused. Nothing of the call remains. */
@@ -87,6 +89,8 @@ export type WebSocketConstructor = new (url: string, ...rest: any[]) => any;
 export type Routing = "safe" | "all" | "off";
 
 export interface ClientOptions {
+  /** The ID from `shardloom status`. Nodes of other clusters reject the client's requests. Default: learned from replies. */
+  cluster?: string | undefined;
   /** Default: "safe". In every mode, the client contacts only the URLs that it was given. */
   routing?: Routing | undefined;
   /** Maximum number of attempts per call or query. Default: 8, or the number of nodes plus one if that is more. */

@@ -8,15 +8,27 @@
 // deadline. It needs nothing but `fetch`. In browsers `fetch` does not tell a node that refuses from an answer that was
 // lost, so there each counts as "may have run". A question writes nothing, so it is always safe to send again.
 
-import { forQuery, fromBodyError, fromNetworkError, fromResponse, isReplyDiscarded, retryAfter, toError } from "./errors.js";
+import { ClusterPin, withCluster } from "./cluster-pin.js";
+import {
+  forQuery,
+  fromBodyError,
+  fromNetworkError,
+  fromResponse,
+  isReply,
+  isReplyDiscarded,
+  isUrlFault,
+  retryAfter,
+  toError,
+  trackConnectErrors,
+} from "./errors.js";
 import { Feed } from "./feed.js";
 import { objectProxy } from "./object.js";
-import { checkTimeout, warnOfUnknown } from "./options.js";
+import { checkBody, checkTimeout, warnOfUnknown } from "./options.js";
 import { OwnerWatch } from "./owner-watch.js";
 import { sleep } from "./reconnect.js";
 import { FALLBACK_MS_MIN, Router } from "./routing.js";
 import { Socket } from "./socket.js";
-import { toHeaders } from "./text.js";
+import { idempotencyKeyOf, toHeaders } from "./text.js";
 import { TokenSource, TokenTimeout, tokenFailure, withToken } from "./token.js";
 import { callTarget, componentTarget, nodeOrigin, pathTarget } from "./urls.js";
 
@@ -49,6 +61,7 @@ const WORKLOAD_TIMEOUT_MS_MAX = 15 * 60_000 + TIMEOUT_MS;
 const TRIES_MAX = 8;
 /** The longest delay that timers support. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
+const EXPIRED = { code: "deadline-exceeded", detail: "the timeout expired before the call was sent", executed: "no", retryable: true };
 const DECODER = new TextDecoder("utf-8", { fatal: true });
 
 /** What the workload answered, and who it was. */
@@ -87,10 +100,11 @@ export class Client {
   #token;
   #WebSocket;
   #router;
+  #pin;
   #ownerWatches;
   #current = 0;
 
-  constructor(servers, { triesMax, token, WebSocket, routing = "safe", ...unknown } = {}) {
+  constructor(servers, { triesMax, token, WebSocket, cluster, routing = "safe", ...unknown } = {}) {
     warnOfUnknown(unknown);
     const origins = (typeof servers === "string" ? [servers] : [...servers]).map(nodeOrigin);
     this.#nodes = [...new Set(origins)];
@@ -101,6 +115,8 @@ export class Client {
     this.#WebSocket = WebSocket;
     this.#router = new Router(this.#nodes, routing);
     this.#ownerWatches = this.#nodes.map((node) => new OwnerWatch(node));
+    this.#pin = new ClusterPin(this.#nodes.length, cluster);
+    if (origins.some((origin) => origin.startsWith("https:"))) trackConnectErrors();
   }
 
   object(workload, key, options = {}) {
@@ -112,11 +128,13 @@ export class Client {
     return this.#call(workload, key, method, body, { ...options, timeout });
   }
 
-  #call(workload, key, method, body, { idempotencyKey, timeout, headers = {}, signal, ...unknown }) {
+  #call(workload, key, method, body, { idempotencyKey: keyOption, timeout, headers = {}, signal, ...unknown }) {
     warnOfUnknown(unknown);
+    checkBody(body);
+    const idempotencyKey = idempotencyKeyOf(keyOption);
     const sent = toHeaders(headers, idempotencyKey);
     const request = { method: "POST", body, headers: sent, signal };
-    return this.#send({ workload, key, method }, request, timeout, idempotencyKey ?? undefined);
+    return this.#send({ workload, key, method }, request, timeout, idempotencyKey);
   }
 
   async ask(workload, key, method = "", { timeout = TIMEOUT_MS, headers = {}, signal } = {}) {
@@ -150,7 +168,18 @@ export class Client {
 
   #endpoint(target) {
     const nodes = [...this.#nodes.slice(this.#current), ...this.#nodes.slice(0, this.#current)];
-    return { urls: nodes.map((node) => node + target), token: this.#token };
+    return { urls: nodes.map((node) => node + target), token: this.#token, pin: this.#pin };
+  }
+
+  /** Makes later calls avoid a node. */
+  #leave(node) {
+    if (this.#current === node) this.#current = (node + 1) % this.#nodes.length;
+  }
+
+  /** A signal's timeout counts like the `timeout` option. Another abort says nothing about the node, so it is probed. */
+  async #leaveIfHung(node, reason) {
+    if (this.#nodes.length === 1 || this.#current !== node) return;
+    if (reason?.name === "TimeoutError" || (await this.#ownerWatches[node].probe())) this.#leave(node);
   }
 
   /** Without a timeout, the node applies the workload's timeout to each attempt. */
@@ -171,67 +200,78 @@ export class Client {
     const tokens = new TokenSource(this.#token, request.headers);
     let token;
     let needsToken = true;
+    let cluster;
+    const failed = (failure, tries) => toError({ ...failure, idempotencyKey }, doubt, tries);
     for (let tries = 1; ; tries++) {
       signal?.throwIfAborted();
+      if (timeout !== null && timeout <= 0) throw failed(EXPIRED, 0);
       try {
         if (needsToken) token = await tokens.get(retryDeadline - performance.now(), signal);
       } catch (error) {
         signal?.throwIfAborted();
-        throw doubt || error instanceof TokenTimeout ? toError(tokenFailure(error), doubt, tries) : error;
+        throw doubt || error instanceof TokenTimeout ? failed(tokenFailure(error), tries) : error;
       }
       const owner = tries === 1 ? this.#router.owner(workload, key, canFallBack) : undefined;
       const at = owner ?? this.#current;
       // A direct attempt bypasses the current node. If it fails, the failover starts from the current node.
       const isDirect = at !== this.#current;
-      const authorized = { ...request, headers: withToken(request.headers, token) };
+      // Another cluster does not know the idempotency key of an attempt in doubt, and would run the call again.
+      if (!doubt || cluster === undefined) cluster = this.#pin.id;
+      const url = this.#nodes[at] + target;
+      const authorized = { ...request, headers: withCluster(withToken(request.headers, token), url, cluster) };
       const alternatives = candidates.filter((node) => node !== at);
       // Abandoning a hung node helps only if the call can be repeated on another one.
       const failFast = canFallBack && tries < this.#triesMax && alternatives.length > 0;
       const watch = failFast ? this.#ownerWatches[at].watch() : undefined;
-      const attempt = exchange(this.#nodes[at] + target, authorized, { deadline, hasTimeout, hung: watch?.signal });
+      const attempt = exchange(url, authorized, { deadline, hasTimeout, hung: watch?.signal, pin: this.#pin });
       const { reply, error: met, waitMin } = await attempt.finally(watch?.stop);
       if (reply) {
         const result = new Reply(reply.body, reply.headers, tries);
         this.#router.recordReply(workload, key, result);
         return result;
       }
-      // A caller that always aborts early would otherwise never leave a hung owner.
-      if (signal?.aborted) this.#router.forgetOwner(workload, key);
+      // A caller that always aborts early would otherwise never leave a hung node.
+      if (signal?.aborted) {
+        this.#router.forgetOwner(workload, key);
+        void this.#leaveIfHung(at, signal.reason);
+      }
       signal?.throwIfAborted();
-      this.#router.recordFailure(at, met.status);
-      if (met.status === undefined) {
-        candidates = alternatives;
+      this.#router.recordFailure(at, met);
+      if (isUrlFault(met)) {
+        if (met.code !== "bad-answer") candidates = alternatives;
         // Later calls avoid this node, even if this call cannot be retried.
-        if (this.#current === at) this.#current = (at + 1) % this.#nodes.length;
+        this.#leave(at);
       }
       // A long call can lose its connection or its owner at any time, and then needs time for its retries.
       const wasCutOff = met.executed === "unknown" && met.code !== "deadline-exceeded";
       if (!hasTimeout && wasCutOff) retryDeadline = Math.min(performance.now() + TIMEOUT_MS, deadline);
       const error = request.method === "GET" ? forQuery(met) : met;
       doubt ||= error.executed === "unknown";
+      if (error.executed === "unknown") cluster ??= this.#pin.reportOf(this.#nodes[at]);
       // A node replays a stored reply only for the same credentials, so keep the token of an attempt in doubt.
       needsToken = !doubt || error.status === 401;
       const isSafe = error.executed !== "unknown" || idempotencyKey !== undefined;
       const mayHelp = error.status === 401 ? tokens.rejected() : error.executed === "unknown";
       const again = error.retryable || (isSafe && mayHelp && !isReplyDiscarded(error));
-      if (!again || (!hasTimeout && error.code === "deadline-exceeded")) throw toError(error, doubt, tries);
+      if (!again || (!hasTimeout && error.code === "deadline-exceeded")) throw failed(error, tries);
       if (!isDirect) this.#current = (at + 1) % this.#nodes.length;
-      refusals = !isDirect && error.code === "unreachable" ? refusals + 1 : 0;
+      const wasRefused = error.code === "unreachable" || error.code === "wrong-cluster";
+      refusals = !isDirect && wasRefused ? refusals + 1 : 0;
       const left = retryDeadline - performance.now();
       let wait = Math.random() * Math.min(BACKOFF_MS * 2 ** tries, BACKOFF_MS_MAX, Math.max(left, 0));
       // What the node asks for is heeded if there is time for it.
       if (waitMin < left) wait = Math.max(wait, waitMin);
       // Another node may take the call at once; only after a whole round there is something to wait for.
       if (refusals > 0 && refusals < this.#nodes.length) wait = 0;
-      if (isDirect && error.status === undefined) wait = 0;
-      if (tries === this.#triesMax || wait >= left - TRY_MS_MIN) throw toError(error, doubt, tries);
+      if (isDirect && (wasRefused || error.status === undefined)) wait = 0;
+      if (tries === this.#triesMax || wait >= left - TRY_MS_MIN) throw failed(error, tries);
       await sleep(wait, signal ?? new AbortController().signal);
     }
   }
 }
 
 /** Tries once: a reply, or an error and the milliseconds that the node wants to be left alone. */
-async function exchange(url, request, { deadline, hasTimeout, hung }) {
+async function exchange(url, request, { deadline, hasTimeout, hung, pin }) {
   const left = Math.max(1, Math.floor(deadline - performance.now()));
   if (hasTimeout) request.headers.set("shardloom-timeout-ms", String(Math.max(1, Math.floor(left * NODE_SHARE))));
   const { origin } = new URL(url);
@@ -246,6 +286,7 @@ async function exchange(url, request, { deadline, hasTimeout, hung }) {
   try {
     request.signal?.throwIfAborted();
     response = await fetch(url, { ...request, signal: stop.signal, redirect: "manual" });
+    pin.observe(origin, response);
     content = new Uint8Array(await response.arrayBuffer());
   } catch (error) {
     return { error: response ? fromBodyError(origin, error) : fromNetworkError(origin, error, false), waitMin: 0 };
@@ -253,7 +294,7 @@ async function exchange(url, request, { deadline, hasTimeout, hung }) {
     clearTimeout(timer);
     for (const signal of signals) signal.removeEventListener("abort", abort);
   }
-  if (response.status === 200) return { reply: { body: content, headers: response.headers } };
+  if (isReply(response, content)) return { reply: { body: content, headers: response.headers } };
   return { error: fromResponse(origin, response, content), waitMin: retryAfter(response.headers) };
 }
 

@@ -9,6 +9,7 @@
  * @property {boolean} retryable
  * @property {number} [status]
  * @property {number} [epoch]
+ * @property {string} [idempotencyKey]
  * @property {unknown} [cause]
  */
 
@@ -28,15 +29,17 @@ const UNREACHABLE = new Set([
 const IN_FLIGHT = "the deadline passed while the call was in flight, and it may still commit";
 const REPLY_DISCARDED = /executed, but its reply is (lost|no longer stored)/;
 const DECODER = new TextDecoder();
+/** @type {WeakSet<object> | undefined} The errors that `fetch` got before it had a connection. */
+let connectErrors;
 
 export class CallError extends Error {
   /**
    * @param {Failure} failure
    * @param {number} tries
    */
-  constructor({ code, detail, executed, retryable, status, epoch, cause }, tries) {
+  constructor({ code, detail, executed, retryable, status, epoch, idempotencyKey, cause }, tries) {
     super(`${detail} (${code}, executed: ${executed})`, cause === undefined ? {} : { cause });
-    Object.assign(this, { name: new.target.name, code, detail, executed, retryable, status, epoch, tries });
+    Object.assign(this, { name: new.target.name, code, detail, executed, retryable, status, epoch, idempotencyKey, tries });
   }
 }
 export class Refused extends CallError {}
@@ -85,7 +88,7 @@ export function toError(failure, inDoubt, tries) {
 export function forQuery(failure) {
   if (failure.executed !== "unknown") return failure;
   const { status = 500 } = failure;
-  return { ...failure, executed: "no", retryable: status >= 500 || status === 429 };
+  return { ...failure, executed: "no", retryable: status >= 500 || status === 429 || status === 200 };
 }
 
 /**
@@ -94,6 +97,36 @@ export function forQuery(failure) {
  */
 export function isReplyDiscarded({ code, detail }) {
   return code === "owner-lost" && REPLY_DISCARDED.test(detail);
+}
+
+/**
+ * Returns true if the URL did not respond as a node of the client's cluster.
+ * @param {Failure} failure
+ */
+export function isUrlFault({ code, status }) {
+  return status === undefined || code === "bad-answer" || code === "wrong-cluster";
+}
+
+/**
+ * Returns true if a response is a handler's reply, and not an error or another server's web page. The node's
+ * headers are not required, because a proxy may strip them.
+ * @param {{ status: number, headers: Headers }} response
+ * @param {Uint8Array} body
+ */
+export function isReply({ status, headers }, body) {
+  if (status !== 200) return false;
+  if (mediaType(headers)?.toLowerCase() !== "text/html") return true;
+  if ([...headers.keys()].some((name) => name.startsWith("shardloom-"))) return true;
+  // The type is not enough: a mock in Express or Flask gives it to any text.
+  return !DECODER.decode(body.subarray(0, EXCERPT_BYTES_MAX)).trimStart().startsWith("<");
+}
+
+/** Lets `fromNetworkError` recognize a failed TLS handshake in Node.js. The same codes can occur after a request was sent. */
+export function trackConnectErrors() {
+  if (connectErrors || !globalThis.process?.versions?.undici) return;
+  const errors = (connectErrors = new WeakSet());
+  const channels = globalThis.process.getBuiltinModule?.("node:diagnostics_channel");
+  channels?.subscribe("undici:client:connectError", (message) => errors.add(Object(Object(message).error)));
 }
 
 /**
@@ -113,7 +146,7 @@ export function fromNetworkError(origin, error, wasConnected) {
   const mayBeCors = !wasConnected && page !== origin && error instanceof TypeError;
   const advice = mayBeCors ? `; check that the node is running, and was started with \`--origin ${page}\`` : "";
   const detail = `${origin}: ${inner.message || outer.message || code}${advice}`;
-  return !wasConnected && UNREACHABLE.has(code)
+  return !wasConnected && (UNREACHABLE.has(code) || connectErrors?.has(inner))
     ? { code: "unreachable", detail, executed: "no", retryable: true }
     : { code: "no-answer", detail, executed: "unknown", retryable: false };
 }
@@ -141,11 +174,17 @@ export function fromResponse(origin, { status, headers }, body) {
   if (type === "application/problem+json") {
     const { code, detail, title, executed, retryable, epoch } = parseJson(body) ?? {};
     if (["no", "rolled-back", "unknown"].includes(executed) && typeof retryable === "boolean" && code) {
-      return { code, detail: detail ?? title ?? "", executed, retryable, status, epoch: epoch || undefined };
+      const failure = { code, detail: detail ?? title ?? "", executed, retryable, status, epoch: epoch || undefined };
+      // A wrong URL can cause these errors, so they name it.
+      if (code === "wrong-cluster" || code === "unauthenticated") failure.detail = `${origin}: ${failure.detail}`;
+      // Another URL may belong to the right cluster.
+      if (code === "wrong-cluster") failure.retryable = true;
+      return failure;
     }
   }
   const excerpt = type === "text/plain" ? DECODER.decode(body.subarray(0, EXCERPT_BYTES_MAX)).trim() : "";
-  const detail = `${origin}: status ${status}${excerpt ? `: ${excerpt}` : " without a problem document"}`;
+  const ending = status === 200 ? " with an HTML page that is not from a node" : " without a problem document";
+  const detail = `${origin}: status ${status}${excerpt ? `: ${excerpt}` : ending}`;
   return { code: "bad-answer", detail, executed: "unknown", retryable: false, status };
 }
 

@@ -1,5 +1,6 @@
 // A feed subscription that reconnects, and resumes after the last event received.
 
+import { withCluster } from "./cluster-pin.js";
 import { REJECTION_BYTES_MAX, fromNetworkError, mediaType } from "./errors.js";
 import { Connection, ID, NoFeed, Parser } from "./events.js";
 import { HEALTHY_MS, Reconnector, SILENCE_MS, rejection } from "./reconnect.js";
@@ -10,6 +11,7 @@ import { withToken } from "./token.js";
 
 export class Feed {
   #lastId;
+  #pin;
   #stop = new AbortController();
   #updates;
 
@@ -20,6 +22,7 @@ export class Feed {
   constructor(endpoint, { after = "", headers = {}, signal, silence = SILENCE_MS, onBreak }) {
     if (!ID.test(after)) throw new TypeError(`${JSON.stringify(after)} is not a valid event ID`);
     this.#lastId = after || undefined;
+    this.#pin = endpoint.pin;
     const requestHeaders = toHeaders(headers);
     requestHeaders.set("accept", "text/event-stream");
     const reconnector = new Reconnector(endpoint, requestHeaders, this.#stop.signal, silence, onBreak);
@@ -84,7 +87,8 @@ export class Feed {
     const parser = new Parser();
     let openedAt;
     try {
-      const response = await connection.open(url, headers);
+      const response = await connection.open(url, withCluster(headers, url, this.#pin.id));
+      this.#pin.observe(origin, response);
       if (response.status !== 200) return rejection(origin, response, await connection.rest(REJECTION_BYTES_MAX));
       if (mediaType(response.headers) !== "text/event-stream") throw new NoFeed("the response is not an event stream");
       openedAt = performance.now();

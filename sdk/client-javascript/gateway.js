@@ -77,13 +77,13 @@ async function send(target, body, { subject, idempotencyKey, timeout, headers: o
     content = new Uint8Array(await response.arrayBuffer());
   } catch (cause) {
     signal?.throwIfAborted();
-    if (Object(cause).code !== "HTTP-request-denied") throw toError({ ...fromNetworkError(ORIGIN, cause, true), cause }, true, 1);
+    if (Object(cause).code !== "HTTP-request-denied") throw toError({ ...fromNetworkError(ORIGIN, cause, true), idempotencyKey, cause }, true, 1);
     const detail = 'only a gateway can call objects this way: set key_from = "none" in shardloom.toml';
     throw toError({ code: "forbidden", detail, executed: "no", retryable: false }, false, 1);
   }
   if (response.status === 200) return { body: content, json: () => JSON.parse(DECODER.decode(content)), tries: 1 };
   const failure = fromResponse(ORIGIN, response, content);
-  throw toError(failure, failure.executed === "unknown", 1);
+  throw toError({ ...failure, idempotencyKey }, failure.executed === "unknown", 1);
 }
 
 /**

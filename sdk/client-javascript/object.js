@@ -2,8 +2,9 @@
 
 import { encodeArguments } from "./arguments.js";
 import { toError } from "./errors.js";
+import { warnOnce } from "./options.js";
 import { Subscription } from "./subscription.js";
-import { toHeaders } from "./text.js";
+import { idempotencyKeyOf, toHeaders } from "./text.js";
 
 /** Size of a generated idempotency key. With 32 hex digits, a retry gets the stored reply even with a new token. */
 const IDEMPOTENCY_KEY_BYTES = 16;
@@ -58,13 +59,16 @@ function remoteMethod(target, name, options) {
     if (name === "signal" && values.length === 2 && values[1] === undefined && (await mayBeWorkflow(target, options))) {
       throw new TypeError(`the value of the signal ${JSON.stringify(values[0])} is undefined: pass a value or null, or omit it to send true`);
     }
-    const idempotencyKey = options.idempotencyKey ?? (target.isRetriedByNode ? undefined : randomKey());
+    const idempotencyKey = idempotencyKeyOf(options.idempotencyKey) ?? (target.isRetriedByNode ? undefined : randomKey());
+    if (idempotencyKey !== undefined && Object.keys(options.headers ?? {}).some((header) => /^idempotency-key$/i.test(header))) {
+      warnOnce("ignoring the header idempotency-key of an object: use object.METHOD.with({ idempotencyKey })(...)");
+    }
     const reply = await target.call(name, encodeArguments(name, values), { ...options, idempotencyKey });
     try {
       return reply.body.length === 0 ? undefined : reply.json();
     } catch (cause) {
       const detail = `the result of ${name} is not JSON: use client.call for a handler that is not a class`;
-      throw toError({ code: "bad-answer", detail, executed: "unknown", retryable: false, cause }, true, reply.tries);
+      throw toError({ code: "bad-answer", detail, executed: "unknown", retryable: false, idempotencyKey, cause }, true, reply.tries);
     }
   }
   return Object.assign(call, {

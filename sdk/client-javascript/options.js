@@ -10,10 +10,23 @@ const warned = new Set();
  * @param {object} unknown The options that remain after the known ones.
  */
 export function warnOfUnknown(unknown) {
-  for (const name of Object.keys(unknown)) {
-    if (warned.has(name) || warned.size >= WARNINGS_MAX) continue;
-    warned.add(name);
-    console.warn(`shardloom: ignoring the unknown option "${name}"`);
+  for (const name of Object.keys(unknown)) warnOnce(`ignoring the unknown option "${name}"`);
+}
+
+/** @param {string} message */
+export function warnOnce(message) {
+  if (warned.has(message) || warned.size >= WARNINGS_MAX) return;
+  warned.add(message);
+  console.warn(`shardloom: ${message}`);
+}
+
+/**
+ * Rejects a body that a retry could not send again.
+ * @param {unknown} body
+ */
+export function checkBody(body) {
+  if ([Symbol.asyncIterator, "getReader", "next"].some((method) => typeof Object(body)[method] === "function")) {
+    throw new TypeError("the body must be a string or bytes: read a stream or iterator first");
   }
 }
 

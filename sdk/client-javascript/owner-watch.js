@@ -12,6 +12,8 @@ export class OwnerWatch {
   /** @type {Set<AbortController>} The calls in flight, oldest first. */
   #calls = new Set();
   #isRunning = false;
+  /** @type {ReturnType<typeof probeNode> | undefined} */
+  #probe;
 
   /** @param {string} origin */
   constructor(origin) {
@@ -26,13 +28,18 @@ export class OwnerWatch {
     return { signal: call.signal, stop: () => this.#calls.delete(call) };
   }
 
+  /** Returns the node's fault, if any. */
+  probe() {
+    return (this.#probe ??= probeNode(this.#origin, PROBE_TIMEOUT_MS).finally(() => (this.#probe = undefined)));
+  }
+
   async #run() {
     this.#isRunning = true;
     while (this.#calls.size > 0) {
       const [oldest] = this.#calls;
       // The timer must not delay the exit of Node.js. Browsers have no `unref`.
       await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS).unref?.());
-      if (this.#calls.has(oldest) && (await probeNode(this.#origin, PROBE_TIMEOUT_MS))) {
+      if (this.#calls.has(oldest) && (await this.probe())) {
         for (const call of this.#calls) call.abort(new Error("the node stopped responding or lost its lease"));
       }
     }

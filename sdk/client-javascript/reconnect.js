@@ -18,8 +18,8 @@ const TEMPORARY_STATUSES = new Set([429, 502, 503, 504]);
 const PERMANENT_CODES = new Set(["guest-timeout", "no-response"]);
 
 /**
- * The URL on each node, in the order in which to try them, and the client's token.
- * @typedef {{ urls: string[], token: import("./client.js").Token | undefined }} Endpoint
+ * The URL on each node, in the order in which to try them, and the client's token and cluster.
+ * @typedef {{ urls: string[], token: import("./client.js").Token | undefined, pin: import("./cluster-pin.js").ClusterPin }} Endpoint
  */
 
 /**
@@ -103,6 +103,7 @@ export class Reconnector {
  */
 export function rejection(origin, response, body) {
   const failure = fromResponse(origin, response, body);
+  if (failure.code === "wrong-cluster") return { failure };
   const isPermanent = !TEMPORARY_STATUSES.has(response.status) || PERMANENT_CODES.has(failure.code);
   return { failure, isPermanent, retryAfter: retryAfter(response.headers) };
 }

@@ -1,6 +1,7 @@
 // Finds the owner of a key among the configured nodes. Nodes are identified by their index in the client's list, so
 // a reply cannot introduce an address.
 
+import { isUrlFault } from "./errors.js";
 import { Placement, SHARD_COUNT_MAX } from "./placement.js";
 
 /** Time without direct calls after a node fails. It is long because a forward costs far less than a failed attempt. */
@@ -60,10 +61,10 @@ export class Router {
   /**
    * If the node may be at fault, stops routing to it until a reply names it after its cooldown.
    * @param {number} node
-   * @param {number | undefined} status
+   * @param {import("./errors.js").Failure} failure
    */
-  recordFailure(node, status) {
-    if (status !== undefined && !UNAVAILABLE.includes(status)) return;
+  recordFailure(node, failure) {
+    if (!isUrlFault(failure) && !UNAVAILABLE.includes(failure.status ?? 0)) return;
     if (performance.now() < this.#cooldowns[node]) return;
     this.#cooldowns[node] = performance.now() + COOLDOWN_MS;
     for (const [shard, owner] of this.#owners) {

@@ -1,6 +1,7 @@
 // One WebSocket connection. Hides the differences between the standard API and the `ws` package, which can
 // also send headers, read a rejected handshake, pause reading and observe pings.
 
+import { CLUSTER_HEADER, withCluster } from "./cluster-pin.js";
 import { REJECTION_BYTES_MAX, fromNetworkError } from "./errors.js";
 import { Connection } from "./events.js";
 import { rejection } from "./reconnect.js";
@@ -13,9 +14,10 @@ const IDLE_CHECKS = 4;
 
 /** @typedef {import("./reconnect.js").Outcome} Outcome */
 /** @typedef {import("./client.js").WebSocketConstructor} WebSocketConstructor */
+/** @typedef {import("./cluster-pin.js").ClusterPin} ClusterPin */
 /** @typedef {{ on(event: string, listener: (...values: any[]) => void): void }} Emitter */
 /** @typedef {Emitter & { pause(): void, resume(): void, terminate(): void, isPaused: boolean }} WsExtensions */
-/** @typedef {{ url: string, token: string | undefined, headers: Headers, silence: number }} SocketRequest */
+/** @typedef {{ url: string, token: string | undefined, headers: Headers, silence: number, pin: ClusterPin }} SocketRequest */
 /** @typedef {{ code: number, reason: string, handshake?: Outcome }} ConnectionEnd */
 
 /**
@@ -57,7 +59,7 @@ export class SocketConnection {
     this.ended = new Promise((resolve) => (this.#resolve = resolve));
     const socket = createSocket(constructor, request);
     this.#socket = socket;
-    if (isWs(constructor)) this.#watchHandshake((this.#ws = socket), new URL(request.url).origin);
+    if (isWs(constructor)) this.#watchHandshake((this.#ws = socket), new URL(request.url).origin, request.pin);
     socket.binaryType = "arraybuffer";
     this.#socket.addEventListener("open", () => {
       this.openedAt = performance.now();
@@ -125,20 +127,24 @@ export class SocketConnection {
   /**
    * @param {WsExtensions} ws
    * @param {string} origin
+   * @param {ClusterPin} pin
    */
-  #watchHandshake(ws, origin) {
-    ws.on("upgrade", (response) => (this.#tcp = response.socket));
+  #watchHandshake(ws, origin, pin) {
+    ws.on("upgrade", (response) => {
+      this.#tcp = response.socket;
+      pin.observe(origin, headOf(response));
+    });
     ws.on("error", (error) => {
       if (this.openedAt === undefined) this.abort("", { failure: fromNetworkError(origin, error, false) });
     });
     ws.on("unexpected-response", (_, /** @type {import("node:http").IncomingMessage} */ response) => {
-      const headers = new Headers();
-      for (const name of ["content-type", "retry-after"]) headers.set(name, String(response.headers[name] ?? ""));
+      const head = headOf(response);
+      pin.observe(origin, head);
       /** @type {Buffer[]} */
       const chunks = [];
       let length = 0;
       const finish = () => {
-        this.abort("", rejection(origin, { status: response.statusCode ?? 0, headers }, Buffer.concat(chunks)));
+        this.abort("", rejection(origin, head, Buffer.concat(chunks)));
       };
       response.on("error", finish).on("close", finish);
       response.on("data", (chunk) => {
@@ -165,14 +171,21 @@ export class SocketConnection {
   }
 }
 
+/** @param {import("node:http").IncomingMessage} response */
+function headOf(response) {
+  const headers = new Headers();
+  for (const name of ["content-type", "retry-after", CLUSTER_HEADER]) headers.set(name, String(response.headers[name] ?? ""));
+  return { status: response.statusCode ?? 0, headers };
+}
+
 /**
  * @param {WebSocketConstructor} constructor
  * @param {SocketRequest} request
  */
-function createSocket(constructor, { url, token, headers }) {
+function createSocket(constructor, { url, token, headers, pin }) {
   const address = url.replace(/^http/, "ws");
   if (isWs(constructor)) {
-    const options = { headers: Object.fromEntries(withToken(headers, token)), perMessageDeflate: false };
+    const options = { headers: Object.fromEntries(withToken(withCluster(headers, url, pin.id), token)), perMessageDeflate: false };
     return new constructor(address, [], options);
   }
   if (token === undefined) return new constructor(address);

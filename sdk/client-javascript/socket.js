@@ -81,7 +81,7 @@ export class Socket {
     };
     if (signal?.aborted) abort();
     signal?.addEventListener("abort", abort);
-    this.#running = this.#run(headers, silence)
+    this.#running = this.#run(headers, silence, endpoint.pin)
       .catch((error) => this.#fail(error))
       .finally(() => signal?.removeEventListener("abort", abort));
   }
@@ -165,10 +165,11 @@ export class Socket {
   /**
    * @param {Headers} headers
    * @param {number} silence
+   * @param {SocketRequest["pin"]} pin
    */
-  async #run(headers, silence) {
+  async #run(headers, silence, pin) {
     for (let attempt; (attempt = await this.#reconnector.nextAttempt()) && !this.#stop.signal.aborted; ) {
-      await this.#reconnector.backOff(await this.#connect({ ...attempt, headers, silence }));
+      await this.#reconnector.backOff(await this.#connect({ ...attempt, headers, silence, pin }));
       while (this.#inbox.isFull && !this.#stop.signal.aborted) await this.#inbox.changed();
     }
   }

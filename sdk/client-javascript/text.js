@@ -11,16 +11,29 @@ export function lacksText(value) {
 }
 
 /**
+ * Returns the key that the option `idempotencyKey` gives. `false`, as from `retry && id`, gives none.
+ * @param {string | false | null | undefined} option
+ */
+export function idempotencyKeyOf(option) {
+  return option === false || option === null ? undefined : option;
+}
+
+/** @param {unknown} value */
+function isSharedKey(value) {
+  return typeof value === "boolean" || lacksText(value);
+}
+
+/**
  * Returns the headers for the options `headers` and `idempotencyKey`.
  * @param {ConstructorParameters<typeof Headers>[0]} given
- * @param {string | null} [idempotencyKey]
+ * @param {string} [idempotencyKey]
  */
 export function toHeaders(given = {}, idempotencyKey) {
-  const hasKey = idempotencyKey !== undefined && idempotencyKey !== null;
+  const hasKey = idempotencyKey !== undefined;
   // All such calls would share one key, and only the first would run.
-  if (hasKey && lacksText(idempotencyKey)) throw new TypeError(`idempotencyKey must be a string, not ${idempotencyKey}`);
+  if (hasKey && isSharedKey(idempotencyKey)) throw new TypeError(`idempotencyKey must be a string, not ${idempotencyKey}`);
   for (const [name, value] of Array.isArray(given) ? given : Object.entries(given)) {
-    if (!hasKey && lacksText(value) && name.toLowerCase() === "idempotency-key") {
+    if (!hasKey && isSharedKey(value) && name.toLowerCase() === "idempotency-key") {
       throw new TypeError(`headers[${JSON.stringify(name)}] must be a string, not ${value}`);
     }
   }

@@ -21,6 +21,7 @@ export function nodeOrigin(server) {
  * @param {Params} [params]
  */
 export function callTarget(workload, key, method, params) {
+  if (typeof key === "object" && String(key).includes("[object ")) throw new TypeError(`the key must be a string, not ${key}`);
   if (lacksText(key)) console.warn(`shardloom: the key for ${workload} is not a string, so the request goes to the object "${key}"`);
   const pairs = pairsOf(params);
   const reserved = pairs.find(([name]) => name === "method" || name === "key");

@@ -25,6 +25,7 @@ from dataclasses import dataclass, replace
 from typing import Any, Literal, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
+from shardloom_cluster_pin import ClusterPin, with_cluster
 from shardloom_errors import (
     BadCall,
     CallError,
@@ -39,7 +40,9 @@ from shardloom_errors import (
     Unavailable,
     for_query,
     from_response,
+    is_reply,
     is_reply_discarded,
+    is_url_fault,
     media_type,
     retry_after,
     typed,
@@ -51,7 +54,7 @@ from shardloom_owner_watch import PROBE_TIMEOUT_S, OwnerWatch
 from shardloom_process import ProcessLocal
 from shardloom_reconnect import TemporaryError, authorized, node_offset, rejection
 from shardloom_routing import FALLBACK_S_MIN, Router, Routing, distinct_urls
-from shardloom_sendable import check_header, url_segment
+from shardloom_sendable import check_header, idempotency_key_of, read_body, url_segment, with_header
 from shardloom_socket import BUFFER_BYTES, Socket, SocketRequest
 from shardloom_socket_state import SocketUpdate
 from shardloom_token import Token, TokenSource, token_error
@@ -93,6 +96,8 @@ Params = Mapping[str, str | None] | Iterable[tuple[str, str | None]]
 TIMEOUT_S = 10.0
 #: The deadline of a call that uses the workload's timeout, which is at most 15 minutes.
 WORKLOAD_TIMEOUT_S_MAX = 15 * 60 + TIMEOUT_S
+#: The longest timeout that sockets support on every platform: about 24 days.
+WAIT_S_MAX = 2**31 // 1000
 #: Seconds until a node that does not take the connection counts as one that refuses.
 CONNECT_S_MAX = 2.0
 #: The node is given that part of what is left, so that its own word about the deadline still arrives.
@@ -159,11 +164,15 @@ class Client:
         ssl_context: ssl.SSLContext | None = None,
         token: Token | None = None,
         routing: Routing = "safe",
+        cluster: str | None = None,
     ) -> None:
         urls = distinct_urls([servers] if isinstance(servers, str) else servers)
         if not urls:
             raise ValueError("at least one node URL is required")
-        self._nodes = [_Node(url, ssl_context) for url in urls]
+        if tries_max is not None and tries_max < 1:
+            raise ValueError("tries_max must be at least 1")
+        self._pin = ClusterPin(len(urls), cluster)
+        self._nodes = [_Node(url, ssl_context, self._pin) for url in urls]
         self._current = 0
         self._router = ProcessLocal(lambda: Router(urls, routing))
         # By default, there is an attempt for the owner and then one for each node.
@@ -186,13 +195,11 @@ class Client:
         If `timeout` is None, the node applies the workload's timeout to each attempt.
         """
         sent = dict(headers or {})
+        idempotency_key = idempotency_key_of(idempotency_key)
         if idempotency_key is not None:
             check_header("idempotency_key", idempotency_key)
-            sent["idempotency-key"] = idempotency_key
-        if isinstance(body, dict) and body:
-            raise TypeError("the body must be a string or bytes: encode a dict with json.dumps")
-        content = body.encode() if isinstance(body, str) else body
-        request = _Request("POST", _target(workload, key, method), sent, content)
+            sent = with_header(sent, "idempotency-key", idempotency_key)
+        request = _Request("POST", _target(workload, key, method), sent, read_body(body))
         return self._send(workload, key, request, timeout, idempotency_key)
 
     def ask(
@@ -254,7 +261,7 @@ class Client:
     ) -> Socket:
         """Opens a WebSocket to a method of a shard handler. It connects in the background, and needs `websockets`."""
         request = self._socket_request(_target(workload, key, method, params), headers, silence, on_break)
-        return Socket(request, buffer_bytes, timeout)
+        return Socket(request, buffer_bytes, _bounded(timeout))
 
     def connect_path(
         self,
@@ -270,7 +277,7 @@ class Client:
     ) -> Socket:
         """Opens a WebSocket to an HTTP component. `path` is the percent-encoded part of the URL after `/w/NAME`."""
         request = self._socket_request(_component_target(workload, path, params), headers, silence, on_break)
-        return Socket(request, buffer_bytes, timeout)
+        return Socket(request, buffer_bytes, _bounded(timeout))
 
     def _socket_request(
         self,
@@ -282,7 +289,7 @@ class Client:
         first = self._current
         nodes = [(node.origin, node.context) for node in self._nodes[first:] + self._nodes[:first]]
         tokens = TokenSource(self._token, dict(headers or {}))
-        return SocketRequest(nodes, target, tokens, CONNECT_S_MAX, silence, on_break)
+        return SocketRequest(nodes, target, tokens, self._pin, CONNECT_S_MAX, _bounded(silence), on_break)
 
     def _follow(
         self,
@@ -303,7 +310,7 @@ class Client:
         def read(tries: int, place: str | None, stop: Stop) -> Generator[bytes, None, None]:
             with authorized(tokens, tries) as fields:
                 request = _Request("GET", target, fields if place is None else {**fields, "last-event-id": place})
-                with contextlib.closing(node(tries).stream(request, silence, stop, tries)) as parts:
+                with contextlib.closing(node(tries).stream(request, _bounded(silence), stop, tries)) as parts:
                     for content in parts:
                         tokens.accepted()
                         yield content
@@ -319,8 +326,11 @@ class Client:
     def _send(
         self, workload: str, key: str, request: _Request, timeout: float | None, idempotency_key: str | None
     ) -> Reply:
+        if timeout is not None and timeout <= 0:
+            expired = _unanswered("deadline-exceeded", "the timeout expired before the call was sent", "no")
+            raise typed(expired, False, 0, idempotency_key)
         has_timeout = timeout is not None
-        deadline = time.monotonic() + (WORKLOAD_TIMEOUT_S_MAX if timeout is None else timeout)
+        deadline = time.monotonic() + (WORKLOAD_TIMEOUT_S_MAX if timeout is None else _bounded(timeout))
         retry_deadline = deadline if has_timeout else time.monotonic() + TIMEOUT_S
         is_repeatable = request.verb == "GET" or idempotency_key is not None
         can_fall_back = is_repeatable and self._tries_max > 1 and (timeout is None or timeout >= FALLBACK_S_MIN)
@@ -329,6 +339,7 @@ class Client:
         candidates = set(range(len(self._nodes)))
         doubt = False
         refusals = 0
+        cluster = None
         tokens, needs_token = TokenSource(self._token, request.headers), True
         for tries in range(1, self._tries_max + 1):
             try:
@@ -336,7 +347,7 @@ class Client:
                     request = replace(request, headers=tokens.headers())
             except Exception as cause:
                 if doubt:
-                    raise typed(token_error(cause, tries), doubt, tries) from cause
+                    raise typed(token_error(cause, tries), doubt, tries, idempotency_key) from cause
                 raise
             current = self._current
             owner = router.owner(workload, key, can_fall_back) if tries == 1 else None
@@ -345,14 +356,19 @@ class Client:
             is_direct = at != current
             # Abandoning a hung node helps only if the call can be repeated on another one.
             fail_fast = can_fall_back and tries < self._tries_max and bool(candidates - {at})
-            outcome = self._nodes[at].exchange(request, deadline, has_timeout, tries, fail_fast)
+            # Another cluster does not know the idempotency key of an attempt in doubt, and would run the call again.
+            if not doubt or cluster is None:
+                cluster = self._pin.id
+            pinned = replace(request, headers=with_cluster(request.headers, cluster))
+            outcome = self._nodes[at].exchange(pinned, deadline, has_timeout, tries, fail_fast)
             if isinstance(outcome, Reply):
                 router.record_reply(workload, key, outcome.shard, outcome.headers.get("shardloom-node-http", ""))
                 return outcome
             error, wait_min = outcome
-            router.record_failure(at, error.status)
-            if error.status is None:
-                candidates.discard(at)
+            router.record_failure(at, error)
+            if is_url_fault(error):
+                if error.code != "bad-answer":
+                    candidates.discard(at)
                 # Later calls avoid this node, even if this call cannot be retried.
                 if self._current == at:
                     self._current = (at + 1) % len(self._nodes)
@@ -363,6 +379,8 @@ class Client:
             if request.verb == "GET":
                 error = for_query(error, tries)
             doubt = doubt or error.executed == "unknown"
+            if error.executed == "unknown":
+                cluster = cluster or self._pin.report_of(self._nodes[at].origin)
             # A node replays a stored reply only for the same credentials, so keep the token of an attempt in doubt.
             needs_token = not doubt or error.status == 401
             is_safe = error.executed != "unknown" or idempotency_key is not None
@@ -370,20 +388,21 @@ class Client:
             again = error.retryable or (is_safe and may_help)
             if not again or has_expired or is_reply_discarded(error):
                 break
+            was_refused = error.code in ("unreachable", "wrong-cluster")
             if not is_direct:
                 self._current = (at + 1) % len(self._nodes)
-                refusals = refusals + 1 if error.code == "unreachable" else 0
+                refusals = refusals + 1 if was_refused else 0
             left = retry_deadline - time.monotonic()
             wait = random.uniform(0, min(BACKOFF_S * 2**tries, BACKOFF_S_MAX, max(left, 0)))
             # What the node asks for is heeded if there is time for it.
             wait = max(wait, wait_min) if wait_min < left else wait
             # Another node may take the call at once; only after a whole round there is something to wait for.
-            if 0 < refusals < len(self._nodes) or (is_direct and error.status is None):
+            if 0 < refusals < len(self._nodes) or (is_direct and (was_refused or error.status is None)):
                 wait = 0.0
             if tries == self._tries_max or wait >= left - TRY_S_MIN:
                 break
             time.sleep(wait)
-        raise typed(error, doubt, tries)
+        raise typed(error, doubt, tries, idempotency_key)
 
     def close(self) -> None:
         """Closes idle connections. Feeds and WebSockets have their own."""
@@ -467,12 +486,13 @@ def _with_query(target: str, pairs: list[tuple[str, str]]) -> str:
 class _Node:
     """One node, and the idle connections to it."""
 
-    def __init__(self, url: str, ssl_context: ssl.SSLContext | None) -> None:
+    def __init__(self, url: str, ssl_context: ssl.SSLContext | None, pin: ClusterPin) -> None:
         parts = urlsplit(url)
         if parts.scheme not in ("http", "https") or not parts.hostname or parts.path not in ("", "/"):
             raise ValueError(f"{url!r} is not a valid node URL: expected http://HOST:PORT")
         self.url = url
         self._parts = parts
+        self._pin = pin
         self.origin = f"{parts.scheme}://{parts.netloc}"
         self.context = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
         self._idle: ProcessLocal[deque[http.client.HTTPConnection]] = ProcessLocal(deque)
@@ -496,6 +516,7 @@ class _Node:
             with self._watch(connection.sock, has_timeout, fail_fast):
                 connection.request(request.verb, request.target, request.body, headers)
                 response = connection.getresponse()
+                received = self._observe(response)
                 content = response.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
@@ -504,10 +525,15 @@ class _Node:
             connection.close()
         else:
             self._idle.get().append(connection)
-        received = {name.lower(): value for name, value in response.getheaders()}
-        if response.status == 200:
+        if is_reply(response.status, received, content):
             return Reply(content, received, tries)
         return from_response(self.url, response.status, received, content), retry_after(received)
+
+    def _observe(self, response: http.client.HTTPResponse) -> dict[str, str]:
+        """Records the response's cluster, and returns its headers."""
+        received = {name.lower(): value for name, value in response.getheaders()}
+        self._pin.observe(self.origin, response.status, received)
+        return received
 
     def _watch(self, call: socket.socket, has_timeout: bool, fail_fast: bool) -> contextlib.AbstractContextManager[None]:
         if fail_fast:
@@ -521,9 +547,9 @@ class _Node:
             connection = self._connect(silence)
             connection.sock.settimeout(silence)
             stop.watch(connection.sock)
-            connection.request(request.verb, request.target, headers=request.headers)
+            connection.request(request.verb, request.target, headers=with_cluster(request.headers, self._pin.id))
             with connection.getresponse() as response:
-                received = {name.lower(): value for name, value in response.getheaders()}
+                received = self._observe(response)
                 if response.status != 200:
                     raise rejection(self.url, response.status, received, _refusal(response), tries)
                 if media_type(received) != "text/event-stream":
@@ -575,6 +601,10 @@ def _is_open(idle: http.client.HTTPConnection) -> bool:
     except ValueError:
         # Over the number of files that `select` takes.
         return False
+
+
+def _bounded(seconds: float) -> float:
+    return seconds and min(seconds, WAIT_S_MAX)
 
 
 def _unanswered(code: str, detail: str, executed: Executed) -> CallError:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import codecs
 import json
 from collections.abc import Mapping
 from functools import partial
@@ -41,6 +42,8 @@ class CallError(Exception):
         self.retryable = retryable
         self.epoch = epoch
         self.tries = tries
+        #: The call's key, given or generated. Use it to repeat a call that is in doubt.
+        self.idempotency_key: str | None = None
 
     def __reduce__(self) -> tuple[object, ...]:
         # Process pools pickle errors, and the default would pass only the message to the constructor.
@@ -95,7 +98,7 @@ _BY_CODE: dict[str, type[CallError]] = {
 }
 
 
-def typed(error: CallError, in_doubt: bool, tries: int) -> CallError:
+def typed(error: CallError, in_doubt: bool, tries: int, idempotency_key: str | None = None) -> CallError:
     """Returns the error for the application. `in_doubt` is true if any attempt may have executed."""
     fallback = InDoubt if in_doubt else Unavailable if error.retryable else BadCall
     detail = error.detail
@@ -103,7 +106,7 @@ def typed(error: CallError, in_doubt: bool, tries: int) -> CallError:
         # A retry that never started says nothing about the attempt that did.
         cause = detail if error.executed == "unknown" else _IN_FLIGHT
         detail = f"{cause}; to wait longer, raise the client's `timeout` argument"
-    return _BY_CODE.get(error.code, fallback)(
+    result = _BY_CODE.get(error.code, fallback)(
         error.code,
         detail,
         executed="unknown" if in_doubt else error.executed,
@@ -112,19 +115,37 @@ def typed(error: CallError, in_doubt: bool, tries: int) -> CallError:
         epoch=error.epoch,
         tries=tries,
     )
+    result.idempotency_key = idempotency_key
+    return result
 
 
 def for_query(error: CallError, tries: int) -> CallError:
     """A query cannot write, so it is never in doubt. It can be retried unless the request is at fault."""
     if error.executed == "unknown":
         error.executed = "no"
-        error.retryable = error.status is None or error.status >= 500 or error.status == 429
+        error.retryable = error.status is None or error.status >= 500 or error.status in (200, 429)
     return typed(error, False, tries)
 
 
 def is_reply_discarded(error: CallError) -> bool:
     """Returns true if the call ran and no retry can get its reply. Nodes report this only in `detail`."""
     return error.code == "owner-lost" and any(phrase in error.detail for phrase in _REPLY_DISCARDED)
+
+
+def is_url_fault(error: CallError) -> bool:
+    """Returns true if the URL did not respond as a node of the client's cluster."""
+    return error.status is None or error.code in ("bad-answer", "wrong-cluster")
+
+
+def is_reply(status: int, headers: Mapping[str, str], body: bytes) -> bool:
+    """Returns true if a response is a handler's reply, and not an error or another server's web page.
+
+    The node's headers are not required, because a proxy may strip them.
+    """
+    start = body[:EXCERPT_BYTES_MAX].removeprefix(codecs.BOM_UTF8).lstrip()
+    # The type is not enough: a mock in Flask or Express gives it to any text.
+    is_html = start.startswith(b"<") and media_type(headers).lower() == "text/html"
+    return status == 200 and (not is_html or any(name.startswith("shardloom-") for name in headers))
 
 
 def from_response(url: str, status: int, headers: Mapping[str, str], body: bytes) -> CallError:
@@ -134,20 +155,23 @@ def from_response(url: str, status: int, headers: Mapping[str, str], body: bytes
             problem = json.loads(body)
             executed, retryable = problem["executed"], problem["retryable"]
             if executed in ("no", "rolled-back", "unknown") and isinstance(retryable, bool):
+                code, detail = str(problem["code"]), str(problem.get("detail", problem.get("title", "")))
                 return CallError(
-                    str(problem["code"]),
-                    str(problem.get("detail", problem.get("title", ""))),
+                    code,
+                    # A wrong URL can cause these errors, so they name it.
+                    f"{url}: {detail}" if code in ("wrong-cluster", "unauthenticated") else detail,
                     executed=executed,
                     status=status,
-                    retryable=retryable,
+                    # Another URL may belong to the right cluster.
+                    retryable=retryable or code == "wrong-cluster",
                     epoch=problem.get("epoch") or None,
                 )
         except (ValueError, KeyError, TypeError, AttributeError):
             pass
     excerpt = body[:EXCERPT_BYTES_MAX].decode(errors="replace").strip()
-    ending = (
-        f": {excerpt}" if excerpt and media_type(headers) == "text/plain" else " without a problem document"
-    )
+    ending = " with an HTML page that is not from a node" if status == 200 else " without a problem document"
+    if excerpt and media_type(headers) == "text/plain":
+        ending = f": {excerpt}"
     return CallError("bad-answer", f"{url}: status {status}{ending}", executed="unknown", status=status)
 
 

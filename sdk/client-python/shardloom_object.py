@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import dataclasses
+import functools
 import json
+import logging
 import secrets
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
@@ -11,6 +13,7 @@ from typing import TYPE_CHECKING, Any, Generic, Literal, ParamSpec, TypeVar, cas
 
 from shardloom_errors import BadCall, CallError
 from shardloom_feed import Feed
+from shardloom_sendable import idempotency_key_of
 
 if TYPE_CHECKING:
     from shardloom_client import Client
@@ -60,6 +63,8 @@ class RemoteMethod:
 
     def __call__(self, /, *args: Any, **kwargs: Any) -> Any:
         target = self.target
+        if any(name.lower() == "idempotency-key" for name in target.headers):
+            _warn_once_of_key_header()
         idempotency_key = target.idempotency_key
         if idempotency_key is None:
             idempotency_key = secrets.token_hex(IDEMPOTENCY_KEY_BYTES)
@@ -73,6 +78,14 @@ class RemoteMethod:
             timeout=target.timeout,
         )
         return self.signature.read_result(reply.body)
+
+
+@functools.cache
+def _warn_once_of_key_header() -> None:
+    logging.getLogger("shardloom_client").warning(
+        "shardloom: ignoring the header idempotency-key of an object: "
+        "use with_options(method, idempotency_key=...)"
+    )
 
 
 def _dataclass_fields(value: object) -> dict[str, Any]:
@@ -192,7 +205,7 @@ def with_options(
     """
     remote = _remote(method)
     options: dict[str, Any] = {
-        "idempotency_key": idempotency_key,
+        "idempotency_key": idempotency_key_of(idempotency_key),
         "timeout": timeout,
         "after": after,
         "on_break": on_break,

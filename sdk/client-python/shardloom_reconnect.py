@@ -49,6 +49,8 @@ class Backoff:
 def rejection(url: str, status: int, headers: Mapping[str, str], body: bytes, tries: int) -> Exception:
     """Returns a TemporaryError for a temporary error response, and a CallError for a permanent one."""
     error = for_query(from_response(url, status, headers, body), tries)
+    if error.code == "wrong-cluster":
+        return TemporaryError(error)
     if status in _TEMPORARY_STATUSES and error.code not in _PERMANENT_CODES:
         return TemporaryError(error, retry_after(headers))
     return error

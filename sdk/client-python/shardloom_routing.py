@@ -9,6 +9,7 @@ from collections.abc import Iterable, Sequence
 from typing import Literal, get_args
 from urllib.parse import urlsplit
 
+from shardloom_errors import CallError, is_url_fault
 from shardloom_key_placement import SHARD_COUNT_MAX, Placement
 
 #: Selects the calls that go directly to the owner. With "safe", only calls that can be retried do.
@@ -58,9 +59,9 @@ class Router:
             else:
                 self._owners[shard] = node
 
-    def record_failure(self, node: int, status: int | None) -> None:
+    def record_failure(self, node: int, error: CallError) -> None:
         """If the node may be at fault, stops routing to it until a reply names it after its cooldown."""
-        if status is not None and status not in UNAVAILABLE:
+        if not is_url_fault(error) and error.status not in UNAVAILABLE:
             return
         with self._lock:
             if time.monotonic() >= self._cooldowns[node]:

@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
 
+from shardloom_cluster_pin import ClusterPin
 from shardloom_errors import CallError, Unavailable, typed
 from shardloom_reconnect import HEALTHY_S, Backoff, TemporaryError, authorized, node_offset
 from shardloom_socket_state import SocketState, SocketUpdate
@@ -45,6 +46,7 @@ class SocketRequest:
     nodes: Sequence[tuple[str, ssl.SSLContext | None]]
     target: str
     tokens: TokenSource
+    pin: ClusterPin
     connect_timeout: float
     silence: float
     on_break: Callable[[Any], object] | None
@@ -166,7 +168,7 @@ class _Reconnector:
     ) -> None:
         request, tries = self._request, self._tries
         connection = await self._connections.handshake(
-            tcp, url, request.target, headers, context, request.silence, tries
+            tcp, url, request.target, headers, request.pin, context, request.silence, tries
         )
         request.tokens.accepted()
         opened_at = time.monotonic()

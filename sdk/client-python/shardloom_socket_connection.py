@@ -12,11 +12,13 @@ import ssl
 import time
 from collections.abc import Callable, Mapping
 
+from shardloom_cluster_pin import ClusterPin, with_cluster
 from shardloom_errors import Unavailable
 from shardloom_reconnect import TemporaryError, rejection
 from shardloom_socket_state import SocketState, SocketUpdate
 from websockets.asyncio.client import ClientConnection, connect
 from websockets.exceptions import ConnectionClosed, InvalidStatus, WebSocketException
+from websockets.http11 import Response
 
 #: Maximum size of an incoming message. A reply is at most 64 MiB.
 MESSAGE_BYTES_MAX = 65 << 20
@@ -44,6 +46,7 @@ async def handshake(
     origin: str,
     target: str,
     headers: Mapping[str, str],
+    pin: ClusterPin,
     context: ssl.SSLContext | None,
     silence: float,
     tries: int,
@@ -54,7 +57,7 @@ async def handshake(
             f"ws{origin.removeprefix('http')}{target}",
             sock=tcp,
             ssl=context,
-            additional_headers=headers,
+            additional_headers=with_cluster(headers, pin.id),
             compression=None,
             open_timeout=silence,
             # A node does not answer pings while it applies backpressure, but it keeps sending its own.
@@ -64,14 +67,20 @@ async def handshake(
         )
     except InvalidStatus as error:
         response = error.response
-        received = {name.lower(): value for name, value in response.headers.raw_items()}
+        received = _headers_of(response)
+        pin.observe(origin, response.status_code, received)
         raise rejection(origin, response.status_code, received, bytes(response.body), tries) from None
     except (OSError, WebSocketException) as error:
         detail = f"{origin}: {str(error) or type(error).__name__}"
         cause = Unavailable("no-answer", detail, executed="no", retryable=True, tries=tries)
         raise TemporaryError(cause) from None
-    assert isinstance(connection, _Connection)
+    assert isinstance(connection, _Connection) and connection.response
+    pin.observe(origin, connection.response.status_code, _headers_of(connection.response))
     return connection
+
+
+def _headers_of(response: Response) -> dict[str, str]:
+    return {name.lower(): value for name, value in response.headers.raw_items()}
 
 
 class Relay:

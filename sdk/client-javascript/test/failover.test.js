@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { mock } from "node:test";
 
+import { until } from "../../../tests/page/nodes.js";
 import { Client, Unavailable } from "../client.js";
 import { closedPort, listen, problem, respond, serve, test } from "./servers.js";
 
@@ -75,7 +76,7 @@ test("a value without text never becomes an idempotency key", async () => {
   });
   const call = (idempotencyKey) => clientOf([server]).call("w", "k", "", "", { idempotencyKey });
   await assert.rejects(call(null), { name: "InDoubt", tries: 1 });
-  for (const key of [{ id: 1 }, Promise.resolve("a"), NaN]) await assert.rejects(call(key), /idempotencyKey must be a string/);
+  for (const key of [{ id: 1 }, Promise.resolve("a"), NaN, true]) await assert.rejects(call(key), /idempotencyKey must be a string/);
   for (const headers of [{ "Idempotency-Key": null }, [["idempotency-key", undefined]]]) {
     await assert.rejects(clientOf([server]).call("w", "k", "", "", { headers }), /must be a string/);
   }
@@ -86,4 +87,63 @@ test("a key without text causes a warning", async () => {
   const warn = mock.method(console, "warn", () => {});
   await clientOf([await serve(OK)]).call("w", undefined).finally(() => warn.mock.restore());
   assert.match(warn.mock.calls[0].arguments[0], /goes to the object "undefined"/);
+});
+
+test("false is no idempotency key", async () => {
+  const server = await serve(respond(200, "application/json", "1"));
+  await clientOf([server]).call("w", "k", "", "", { idempotencyKey: false });
+  await clientOf([server]).object("w", "k").add.with({ idempotencyKey: false })();
+  assert.deepEqual(server.requests.map(({ headers }) => headers["idempotency-key"]?.length), [undefined, 32]);
+});
+
+test("unusable arguments cause no attempt", async () => {
+  const server = await serve(OK);
+  const client = clientOf([server, await closedPort()]);
+  await assert.rejects(client.call("w", { id: 1 }), /key must be a string/);
+  for (const body of [new Blob(["a"]).stream(), ["a"].values()]) await assert.rejects(client.call("w", "k", "", body), TypeError);
+  for (const timeout of [0, -1]) await assert.rejects(client.call("w", "k", "", "", { timeout }), { name: "Unavailable", tries: 0 });
+  assert.equal((await client.call("w", { toString: () => "k" })).tries, 1);
+  assert.equal(server.requests.length, 1);
+});
+
+test("a web page is a bad answer, and the next call avoids it", async () => {
+  const node = await serve({ ...respond(200, "text/html", "<html>"), headers: { "shardloom-node": "n" } });
+  for (const [status, type] of [[200, "text/html; charset=utf-8"], [404, "text/html"], [502, "text/html"]]) {
+    const client = clientOf([await serve(respond(status, type, "<html>")), node]);
+    await assert.rejects(client.call("w", "k"), { name: "InDoubt", code: "bad-answer" });
+    assert.equal((await client.call("w", "k")).node, "n");
+  }
+  assert.equal((await clientOf([await serve(respond(200, "text/html", "ok"))]).call("w", "k")).text(), "ok");
+});
+
+test("calls leave a hung node after an abort", async () => {
+  const servers = [await hung(), await serve(OK)];
+  const client = clientOf(servers);
+  await assert.rejects(client.call("w", "k", "", "", { signal: AbortSignal.timeout(100) }), { name: "TimeoutError" });
+  assert.equal((await client.call("w", "k")).tries, 1);
+
+  const impatient = clientOf(servers);
+  await until("a reply", () => {
+    const controller = new AbortController();
+    setTimeout(() => controller.abort(), 200);
+    return impatient.call("w", "k", "", "", { signal: controller.signal });
+  });
+});
+
+test("a 401 names the URL", async () => {
+  const { url } = await serve(problem(401, "unauthenticated"));
+  await assert.rejects(new Client(url).call("w", "k"), { detail: `${url}: why` });
+});
+
+test("an object reports its generated key, and warns of a key header", async (context) => {
+  const warn = context.mock.method(console, "warn", () => {});
+  const server = await serve(problem(502, "owner-lost", "unknown"));
+  const object = clientOf([server], { triesMax: 1 }).object("w", "k", { headers: { "Idempotency-Key": "h" } });
+  await assert.rejects(object.add(), (error) => error.idempotencyKey === server.requests[0].headers["idempotency-key"]);
+  assert.match(warn.mock.calls[0].arguments[0], /ignoring the header idempotency-key/);
+});
+
+test("a failed TLS handshake is not in doubt", async () => {
+  const { url } = await serve(OK);
+  assert.equal((await new Client([url.replace("http", "https"), url]).call("w", "k")).tries, 2);
 });

@@ -12,9 +12,9 @@ test("the latest reply selects among configured nodes that have not failed", () 
   }
   assert.equal(ownerAfter("A.test:443"), 0);
   assert.equal(ownerAfter("a.test:80"), undefined);
-  router.recordFailure(1, 409);
+  router.recordFailure(1, { status: 409 });
   assert.equal(ownerAfter("[::1]:7080"), 1);
-  router.recordFailure(1, undefined);
+  router.recordFailure(1, {});
   assert.equal(router.owner("w", "k", true), undefined);
   assert.equal(ownerAfter("[::1]:7080"), undefined);
 });

@@ -35,8 +35,8 @@ export async function serve(...script) {
     return script.length > 1 ? script.shift() : script[0];
   };
   const http = createServer((request, response) => {
-    const { status = 200, type = "text/plain", body } = handshakeStep ?? nextStep(request);
-    response.writeHead(status, { "content-type": type }).end(body);
+    const { status = 200, type = "text/plain", body, headers } = handshakeStep ?? nextStep(request);
+    response.writeHead(status, { "content-type": type, ...headers }).end(body);
   });
   http.on("connection", (connection) => connections.add(connection.on("error", () => {})));
   http.on("upgrade", (request, connection, head) => {

@@ -1,4 +1,4 @@
-"""A cluster of three node processes on loopback addresses."""
+"""A cluster of node processes on loopback addresses."""
 
 import json
 import os
@@ -27,14 +27,14 @@ def until(condition):
 
 
 class Cluster:
-    def __init__(self, resources):
+    def __init__(self, resources, numbers=(1, 2, 3)):
         """Starts the nodes. Closing the `ExitStack` stops them."""
         self._resources = resources
         self._directory = Path(resources.enter_context(tempfile.TemporaryDirectory()))
         self._env = {**os.environ, "XDG_CONFIG_HOME": str(self._directory)}
         # Concurrent test runs have other process IDs, and so other addresses.
         network = f"127.{(os.getpid() >> 8) % 250 + 2}.{os.getpid() % 256}"
-        first, *others = hosts = [f"{network}.{number}" for number in (1, 2, 3)]
+        first, *others = hosts = [f"{network}.{number}" for number in numbers]
         self.urls = [f"http://{host}:{PORT}" for host in hosts]
 
         self.processes = [self._start(first, "--bootstrap", "--shards", str(SHARDS))]
@@ -61,4 +61,5 @@ class Cluster:
     def _is_healthy(self):
         status = self.command("status")
         voters = [node for node in status["nodes"] if node["role"] != "learner"]
-        return [node["shards_held"] for node in voters] == [SHARDS] * 3 and status["moves"]["in_flight"] == 0
+        held = [node["shards_held"] for node in voters]
+        return held == [SHARDS] * len(self.urls) and status["moves"]["in_flight"] == 0

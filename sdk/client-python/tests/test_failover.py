@@ -1,5 +1,6 @@
 """Node lists, hung nodes and the number of attempts, against scripted servers."""
 
+import io
 import json
 import pickle
 import socket
@@ -8,8 +9,8 @@ import unittest
 import uuid
 from collections import UserString
 
-from shardloom_client import Client, InDoubt, Unavailable
-from test_client import OVERLOADED, OWNER_LOST, Server, ok, refusing
+from shardloom_client import BadCall, Client, InDoubt, Unavailable, with_options
+from test_client import OVERLOADED, OWNER_LOST, Server, ok, problem, refusing
 
 
 class Failover(unittest.TestCase):
@@ -95,3 +96,51 @@ class Failover(unittest.TestCase):
     def test_header_can_be_a_lazy_string(self):
         reply = self.client(self.serve(ok()).url).call("w", "k", headers={"x-name": UserString("a")})
         self.assertEqual(reply.text, "ok")
+
+    def test_retry_repeats_a_streamed_body(self):
+        for body in [io.BytesIO(b"ab"), io.StringIO("ab"), iter([b"a", b"b"]), bytearray(b"ab")]:
+            server = self.serve(OVERLOADED, ok())
+            self.client(server.url).call("w", "k", body=body)
+            self.assertEqual([content for _, _, content in server.got], [b"ab", b"ab"])
+
+    def test_web_page_is_a_bad_answer_and_the_next_call_avoids_it(self):
+        html = {"content-type": "text/html; charset=utf-8"}
+        node = self.serve(ok(b"<html>", shardloom_node="n", **html))
+        for status, headers in [(200, html), (404, html), (502, html)]:
+            client = self.client(self.serve((status, headers, b"<html>")).url, node.url)
+            with self.assertRaisesRegex(InDoubt, "bad-answer"):
+                client.call("w", "k")
+            self.assertEqual(client.call("w", "k").node, "n")
+        self.assertEqual(self.client(self.serve(ok(**html)).url).call("w", "k").text, "ok")
+
+    def test_bool_never_becomes_an_idempotency_key(self):
+        server = self.serve(ok(b"1"))
+        client = self.client(server.url)
+        client.call("w", "k", idempotency_key=False)
+        with_options(client.object("w", "k").add, idempotency_key=False)()
+        with self.assertRaises(TypeError):
+            client.call("w", "k", idempotency_key=True)
+        self.assertEqual([len(headers.get("idempotency-key", "")) for _, headers, _ in server.got], [0, 32])
+
+    def test_401_names_the_url(self):
+        url = self.serve(problem(401, "unauthenticated", "no")).url
+        with self.assertRaisesRegex(BadCall, url):
+            self.client(url).call("w", "k")
+
+    def test_stub_reports_its_generated_key_and_warns_of_a_key_header(self):
+        server = self.serve(OWNER_LOST)
+        stub = self.client(server.url, tries_max=1).object("w", "k", headers={"Idempotency-Key": "h"})
+        with self.assertLogs("shardloom_client"), self.assertRaises(InDoubt) as caught:
+            stub.add()
+        self.assertEqual(caught.exception.idempotency_key, server.got[0][1]["idempotency-key"])
+
+    def test_extreme_limits(self):
+        server = self.serve(ok())
+        client = self.client(server.url, refusing())
+        for timeout in [0, -1]:
+            self.assertEqual(client.call("w", "k", timeout=float("inf")).tries, 1)
+            with self.assertRaises(Unavailable):
+                client.call("w", "k", timeout=timeout)
+        self.assertEqual(len(server.got), 2)
+        with self.assertRaisesRegex(ValueError, "tries_max"):
+            Client(server.url, tries_max=0)

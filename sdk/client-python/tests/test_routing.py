@@ -10,7 +10,7 @@ from unittest.mock import patch
 from uuid import uuid4
 
 from cluster import GUESTS, Cluster, until
-from shardloom_client import Client
+from shardloom_client import CallError, Client
 from shardloom_key_placement import KEY_LENGTH_MAX, KEYS_MAX, WORKLOADS_MAX, Placement
 from shardloom_routing import Router
 
@@ -121,9 +121,9 @@ class Caches(unittest.TestCase):
 
         self.assertEqual(owner_after("A.test:443"), 0)
         self.assertIsNone(owner_after("a.test:80"))
-        router.record_failure(1, 409)
+        router.record_failure(1, CallError("conflict", "", executed="no", status=409))
         self.assertEqual(owner_after("[::1]:7080"), 1)
-        router.record_failure(1, None)
+        router.record_failure(1, CallError("unreachable", "", executed="no"))
         self.assertIsNone(router.owner("w", "k", True))
         self.assertIsNone(owner_after("[::1]:7080"))
 

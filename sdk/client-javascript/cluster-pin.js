@@ -1,0 +1,80 @@
+// Keeps a client in one cluster, even if one of its URLs belongs to another.
+
+export const CLUSTER_HEADER = "shardloom-cluster";
+/** The statuses of a WebSocket handshake and of a reply. */
+const SUCCESS = [101, 200];
+
+export class ClusterPin {
+  /** @type {string | undefined} The ID that requests carry, once it is known. */
+  id;
+  #isFixed;
+  #nodeCount;
+  /** @type {Map<string, string>} The ID that each origin reported last. */
+  #reports = new Map();
+  /** @type {Set<string>} */
+  #warned = new Set();
+
+  /**
+   * @param {number} nodeCount
+   * @param {string | undefined} id
+   */
+  constructor(nodeCount, id) {
+    if (id !== undefined && !(typeof id === "string" && /^[!-~]+$/.test(id))) {
+      throw new TypeError("cluster must be the ID that `shardloom status` shows");
+    }
+    this.id = id;
+    this.#isFixed = id !== undefined;
+    this.#nodeCount = nodeCount;
+  }
+
+  /** @param {string} origin */
+  reportOf(origin) {
+    return this.#reports.get(origin);
+  }
+
+  /**
+   * Records the cluster ID of a response.
+   * @param {string} origin
+   * @param {{ status: number, headers: Headers }} response
+   */
+  observe(origin, { status, headers }) {
+    const reported = headers.get(CLUSTER_HEADER);
+    if (!reported) return;
+    this.#reports.set(origin, reported);
+    if (SUCCESS.includes(status)) this.id ??= reported;
+    if (this.id === undefined || this.id === reported) return;
+    const votes = [...this.#reports.values()].filter((id) => id === reported).length;
+    if (!this.#isFixed && votes * 2 > this.#nodeCount) {
+      console.warn(`shardloom: switching from cluster ${this.id} to ${reported}, which most URLs now report, including ${origin}`);
+      this.id = reported;
+      this.#warned.clear();
+    } else if (!this.#warned.has(origin)) {
+      this.#warned.add(origin);
+      console.warn(`shardloom: skipping ${origin}, which belongs to cluster ${reported} instead of ${this.id}`);
+    }
+  }
+}
+
+/**
+ * Returns the headers for a request that only this cluster may run.
+ * @param {Headers} headers
+ * @param {string} url
+ * @param {string | undefined} id
+ */
+export function withCluster(headers, url, id) {
+  if (id === undefined || hasWorkloadCors(url)) return headers;
+  const copy = new Headers(headers);
+  copy.set(CLUSTER_HEADER, id);
+  return copy;
+}
+
+/**
+ * Nodes allow every header in a cross-origin call. Components and gateways answer their own preflights, and may not.
+ * @param {string} url
+ */
+function hasWorkloadCors(url) {
+  const page = globalThis.location?.origin;
+  if (page === undefined) return false;
+  const { origin, pathname } = new URL(url);
+  return origin !== page && !pathname.startsWith("/v1/call/");
+}

@@ -1,0 +1,90 @@
+// URL lists that span two clusters.
+
+import assert from "node:assert/strict";
+
+import { WebSocket } from "ws";
+
+import { guest, Nodes, until } from "../../../tests/page/nodes.js";
+import { Client } from "../client.js";
+import { cleanups, events, problem, respond, serve, test } from "./servers.js";
+
+const from = (id, step) => ({ ...step, headers: { "shardloom-cluster": id } });
+const ok = (id) => from(id, respond(200, "text/plain", id));
+// A node sends 421. Some versions of `fetch` repeat the request after that status, which would skip a script's step.
+const wrong = (id) => from(id, problem(400, "wrong-cluster"));
+const sentIds = ({ requests }) => requests.map(({ headers }) => headers["shardloom-cluster"]);
+const mockWarn = (context) => context.mock.method(console, "warn", () => {}).mock;
+const STATE = events("event: state\nid: 1\ndata: s\n\n");
+
+test("a URL of another cluster is skipped with one warning", async (context) => {
+  const warn = mockWarn(context);
+  const busy = problem(503, "overloaded", "no", true);
+  const [own, other] = [await serve(ok("a"), busy, busy, ok("a")), await serve(wrong("b"))];
+  const client = new Client([own.url, other.url]);
+  await client.ask("w", "k");
+  assert.equal((await client.call("w", "k")).text(), "a");
+  assert.deepEqual(sentIds(other), ["a", "a"]);
+  assert.equal(warn.callCount(), 1);
+  assert.ok(warn.calls[0].arguments[0].includes(other.url));
+});
+
+test("the majority's ID is adopted unless the ID is fixed", async (context) => {
+  mockWarn(context);
+  for (const [cluster, expected] of [[undefined, [undefined, "a", "b"]], ["a", ["a", "a", "a"]]]) {
+    const first = await serve(ok("a"), wrong("b"), ok("b"));
+    const client = new Client([first.url, (await serve(wrong("b"))).url], { cluster });
+    await client.call("w", "k");
+    await client.call("w", "k");
+    assert.deepEqual(sentIds(first), expected);
+  }
+});
+
+test("a call in doubt keeps its cluster", async (context) => {
+  mockWarn(context);
+  const server = await serve(ok("a"), problem(502, "owner-lost", "unknown"), wrong("b"), wrong("b"), ok("b"));
+  const client = new Client(server.url, { triesMax: 3 });
+  await client.call("w", "k");
+  await assert.rejects(client.object("w", "k").add(), { name: "InDoubt", code: "wrong-cluster" });
+  await client.call("w", "k");
+  assert.deepEqual(sentIds(server), [undefined, "a", "a", "a", "b"]);
+});
+
+test("feeds and sockets skip another cluster", async (context) => {
+  mockWarn(context);
+  for (const [open, step] of [["follow", STATE], ["connect", () => {}]]) {
+    const [other, own] = [await serve(wrong("b")), await serve(step)];
+    const updates = new Client([other.url, own.url], { cluster: "a", WebSocket })[open]("w", "k");
+    await updates.next();
+    await updates.close();
+    assert.deepEqual([other, own].flatMap(sentIds), ["a", "a"]);
+  }
+});
+
+test("a page omits the ID where a workload handles CORS", async () => {
+  globalThis.location = { origin: "http://localhost:5173" };
+  cleanups.push(() => delete globalThis.location);
+  const server = await serve(STATE);
+  const client = new Client(server.url, { cluster: "a" });
+  for (const feed of [client.follow("w", "k"), client.followPath("w"), client.followGateway("/feed")]) {
+    await feed.next();
+    feed.close();
+  }
+  assert.deepEqual(sentIds(server), ["a", undefined, undefined]);
+});
+
+test("a failover does not write to another real cluster", async (context) => {
+  mockWarn(context);
+  const nodes = await Nodes.start(1);
+  cleanups.push(() => nodes.end());
+  nodes.begin(1, ["--bootstrap", "--shards", "4"]);
+  await nodes.command("deploy", guest("word-count"), "--name", "words");
+  await until("the other cluster", async () => (await fetch(nodes.url(1, "/readyz"))).ok);
+  const [own, other] = [nodes.url(0), nodes.url(1)];
+  const { cluster_id: cluster } = await nodes.ask("GET", "/v1/status");
+  assert.equal((await new Client([other, own], { cluster }).call("words", "k", "add")).tries, 2);
+
+  const client = new Client([own, other], { triesMax: 2 });
+  await client.call("words", "k", "add");
+  await nodes.kill(0);
+  await assert.rejects(client.call("words", "k", "add", "", { idempotencyKey: "i" }), { code: "wrong-cluster" });
+});

@@ -1,0 +1,63 @@
+"""Keeps a client in one cluster, even if one of its URLs belongs to another."""
+
+import logging
+import re
+import threading
+from collections.abc import Mapping
+
+from shardloom_process import ProcessLocal
+from shardloom_sendable import with_header
+
+_HEADER = "shardloom-cluster"
+#: The statuses of a WebSocket handshake and of a reply.
+_SUCCESS = (101, 200)
+_LOG = logging.getLogger("shardloom_client")
+
+
+class ClusterPin:
+    """The client's cluster ID. It is thread-safe, and a forked process inherits it."""
+
+    def __init__(self, node_count: int, cluster: str | None) -> None:
+        if cluster is not None and not (isinstance(cluster, str) and re.fullmatch("[!-~]+", cluster)):
+            raise ValueError("cluster must be the ID that `shardloom status` shows")
+        #: The ID that requests carry, once it is known.
+        self.id = cluster
+        self._is_fixed = cluster is not None
+        self._node_count = node_count
+        #: The ID that each origin reported last.
+        self._reports: dict[str, str] = {}
+        self._warned: set[str] = set()
+        self._lock = ProcessLocal(threading.Lock)
+
+    def report_of(self, origin: str) -> str | None:
+        return self._reports.get(origin)
+
+    def observe(self, origin: str, status: int, headers: Mapping[str, str]) -> None:
+        """Records the cluster ID of a response."""
+        if reported := headers.get(_HEADER):
+            with self._lock.get():
+                warning = self._record(origin, status, reported)
+            if warning:
+                _LOG.warning("shardloom: %s", warning)
+
+    def _record(self, origin: str, status: int, reported: str) -> str | None:
+        self._reports[origin] = reported
+        if self.id is None and status in _SUCCESS:
+            self.id = reported
+        if self.id in (None, reported):
+            return None
+        if not self._is_fixed and list(self._reports.values()).count(reported) * 2 > self._node_count:
+            old, self.id = self.id, reported
+            self._warned.clear()
+            return (
+                f"switching from cluster {old} to {reported}, which most URLs now report, including {origin}"
+            )
+        if origin in self._warned:
+            return None
+        self._warned.add(origin)
+        return f"skipping {origin}, which belongs to cluster {reported} instead of {self.id}"
+
+
+def with_cluster(headers: Mapping[str, str], cluster: str | None) -> Mapping[str, str]:
+    """Returns the headers for a request that only this cluster may run."""
+    return headers if cluster is None else with_header(headers, _HEADER, cluster)

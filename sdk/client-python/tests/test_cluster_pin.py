@@ -1,0 +1,82 @@
+"""URL lists that span two clusters."""
+
+import unittest
+from contextlib import ExitStack
+
+from cluster import GUESTS, Cluster
+from shardloom_client import BadCall, Client, InDoubt, Unavailable
+from test_client import OVERLOADED, OWNER_LOST, Server, ok, problem
+
+OK_A, OK_B = ok(shardloom_cluster="a"), ok(shardloom_cluster="b")
+WRONG = problem(421, "wrong-cluster", "no", shardloom_cluster="b")
+
+
+def sent_ids(server):
+    return [headers.get("shardloom-cluster") for _, headers, _ in server.got]
+
+
+class ClusterPinning(unittest.TestCase):
+    def setUp(self):
+        self.resources = ExitStack()
+        self.addCleanup(self.resources.close)
+        self.warnings = self.resources.enter_context(self.assertLogs("shardloom_client")).output
+
+    def serve(self, *script):
+        server = Server(*script)
+        handler_class = server.http.RequestHandlerClass
+        handler_class.do_GET = handler_class.do_POST
+        self.addCleanup(server.end)
+        return server
+
+    def client(self, *urls, **options):
+        return self.resources.enter_context(Client(urls, **options))
+
+    def test_other_cluster_is_skipped_with_one_warning(self):
+        own, other = self.serve(OK_A, OVERLOADED, OVERLOADED, OK_A), self.serve(WRONG)
+        client = self.client(own.url, other.url)
+        client.ask("w", "k")
+        client.call("w", "k")
+        self.assertEqual(sent_ids(other), ["a", "a"])
+        self.assertEqual([other.url in warning for warning in self.warnings], [True])
+
+    def test_majority_is_adopted_unless_the_id_is_fixed(self):
+        for cluster, expected in [(None, [None, "a", "b"]), ("a", ["a", "a", "a"])]:
+            first = self.serve(OK_A, WRONG, OK_B)
+            client = self.client(first.url, self.serve(WRONG).url, cluster=cluster)
+            client.call("w", "k")
+            client.call("w", "k")
+            self.assertEqual(sent_ids(first), expected)
+
+    def test_call_in_doubt_keeps_its_cluster(self):
+        server = self.serve(OK_A, OWNER_LOST, WRONG, WRONG, OK_B)
+        client = self.client(server.url, tries_max=3)
+        client.call("w", "k")
+        with self.assertRaisesRegex(InDoubt, "wrong-cluster"):
+            client.object("w", "k").add()
+        client.call("w", "k")
+        self.assertEqual(sent_ids(server), [None, "a", "a", "a", "b"])
+
+    def test_feeds_and_sockets_follow_a_replaced_cluster(self):
+        for open_updates in [Client.follow, Client.connect]:
+            server = self.serve(OK_A, WRONG, problem(404, "unknown-workload", "no"))
+            client = self.client(server.url)
+            client.call("w", "k")
+            with self.assertRaisesRegex(BadCall, "unknown-workload"):
+                next(open_updates(client, "w", "k"))
+            self.assertEqual(sent_ids(server), [None, "a", "b"])
+
+    def test_failover_does_not_write_to_another_real_cluster(self):
+        own, other = Cluster(self.resources, [4]), Cluster(self.resources, [5])
+        for cluster in (own, other):
+            cluster.command("deploy", GUESTS / "word-count.wasm", "--name", "words")
+        fixed = self.client(*other.urls, *own.urls, cluster=own.command("status")["cluster_id"])
+        self.assertEqual(fixed.call("words", "k", "add", timeout=float("inf")).tries, 2)
+
+        client = self.client(*own.urls, *other.urls, tries_max=2)
+        # Only the second request carries the ID, which must not prevent the replay.
+        first, replay = (client.call("words", "k", "add", idempotency_key="i") for _ in range(2))
+        self.assertEqual(first.body, replay.body)
+        own.processes[0].kill()
+        own.processes[0].wait()
+        with self.assertRaisesRegex(Unavailable, "wrong-cluster"):
+            client.call("words", "k", "add")
