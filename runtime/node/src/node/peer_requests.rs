@@ -61,7 +61,9 @@ impl NodeServer {
             Ok(request) if !is_call(&request) && self.cluster.is_removed(from) => {
                 PeerReply::Rejected(format!("node {from} was removed from the cluster"))
             }
-            Ok(PeerRequest::Relay(relay)) => return Box::pin(relays::relay(&self.cluster, *relay)).await,
+            Ok(PeerRequest::Relay(relay)) => {
+                return Box::pin(relays::relay(&self.router.relays, &self.cluster, *relay)).await;
+            }
             Ok(request) => self.serve_peer(from, request).await,
             Err(error) => {
                 tracing::warn!(%from, %error, "failed to decode peer request");
@@ -83,7 +85,7 @@ impl NodeServer {
         } else if let PeerRequest::Relay(relay) = request {
             // The owner would trust this node with the request.
             if !self.cluster.is_removed(peer) {
-                streams::relay_stream(&self.cluster, *relay, tunnel).await;
+                streams::relay_stream(&self.router.relays, &self.cluster, *relay, tunnel).await;
             }
         } else if let Some((call, identity)) = self.client_call(peer, request) {
             streams::handle_stream(&self.router, call, identity, tunnel, idle_max).await;

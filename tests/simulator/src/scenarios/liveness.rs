@@ -66,7 +66,12 @@ pub(super) fn run(
     run_clients_during(clients, write, || {
         while Instant::now() < end && !nemesis.kinds.is_empty() {
             wait_for_tolerance(cluster, nemesis)?;
-            check_fault(cluster, nemesis, random)?;
+            let kind = *random.pick(&nemesis.kinds);
+            let were_all_ready = check_fault(cluster, nemesis, kind, random)?;
+            if were_all_ready && matches!(kind, FaultKind::Cut | FaultKind::OneWayCut) {
+                // Another link breaks while calls are still relayed around the first.
+                check_fault(cluster, nemesis, kind, random)?;
+            }
         }
         nemesis.check_recovery(cluster)
     })?;
@@ -87,8 +92,14 @@ fn wait_for_tolerance(cluster: &mut Cluster, nemesis: &Nemesis) -> Result<()> {
     })
 }
 
-fn check_fault(cluster: &mut Cluster, nemesis: &mut Nemesis, random: &mut Random) -> Result<()> {
-    let (kind, nodes) = (*random.pick(&nemesis.kinds), cluster.running().count());
+/// Returns whether all nodes were ready during the fault.
+fn check_fault(
+    cluster: &mut Cluster,
+    nemesis: &mut Nemesis,
+    kind: FaultKind,
+    random: &mut Random,
+) -> Result<bool> {
+    let nodes = cluster.running().count();
     nemesis.inject(cluster, kind)?;
     let timeout =
         FAILOVER_TIMEOUT + if kind == FaultKind::HungSync { DISK_STALL_TIMEOUT } else { Duration::ZERO };
@@ -111,14 +122,15 @@ fn check_fault(cluster: &mut Cluster, nemesis: &mut Nemesis, random: &mut Random
         probes::check_ready_nodes_serve(cluster, if is_disk { timeout } else { ADAPTED_TIMEOUT })?;
         sleep_up_to(random, ADAPTED_DURATION);
     }
-    until("all nodes but one to be ready", ADAPTED_TIMEOUT, || {
+    let ready = until("all nodes but one to be ready", ADAPTED_TIMEOUT, || {
         let ready = Probe::for_each_node(cluster).iter().filter(|probe| probe.is_ready()).count();
         ensure!(ready + 1 >= nodes, "{ready} of {nodes} nodes are ready");
-        Ok(())
+        Ok(ready)
     })?;
     if let Some(mut deploy) = deploy {
         deploy.kill()?;
         deploy.wait()?;
     }
-    nemesis.heal(cluster)
+    nemesis.heal(cluster)?;
+    Ok(ready == nodes)
 }

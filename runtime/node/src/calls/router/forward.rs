@@ -113,7 +113,7 @@ impl<'a> ForwardAttempt<'a> {
         // A streamed body cannot be resent, so its limit must not be based on an earlier process's clock.
         let min_epoch = if route_state.call.streamed_bodies.is_some() { owner.epoch } else { Epoch(0) };
         let (path, cached_clock) = {
-            let mut peers = relays.peers();
+            let peers = relays.peers();
             (peers.path(owner.node), peers.clocks.usable(owner.node, min_epoch, time_left))
         };
         let forward =

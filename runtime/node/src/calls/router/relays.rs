@@ -3,10 +3,12 @@
 //! The relay only copies bytes. The owner makes all decisions as usual, and the shard's log deduplicates a
 //! call that arrives twice.
 //!
-//! A connection takes seconds to time out, and a request may expire before that. So each link that carries
-//! requests is probed, and a failed probe also ends the requests that wait on it.
+//! A connection takes seconds to time out, and a request may expire before that. So a link is probed for as
+//! long as a request waits on it, and a failed probe ends those requests. This includes both links of a
+//! relayed call.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
@@ -43,13 +45,14 @@ pub struct Relays {
     link_failures: Notify,
 }
 
-/// Under one lock, so that a forwarded call takes it only once.
+/// Under one lock, so that a forwarded call looks up its path and the owner's clock together.
 #[derive(Debug, Default)]
 pub(super) struct PeerTable {
     /// The nodes that were recently unreachable.
     unreachable: BTreeSet<NodeId>,
-    /// The nodes that were sent a request since their last probe.
-    used: BTreeSet<NodeId>,
+    /// The nodes that were sent a request since their last probe, or have not answered one yet. Each waiting
+    /// request holds a reference.
+    used: BTreeMap<NodeId, Arc<()>>,
     pub(super) clocks: PeerClocks,
 }
 
@@ -62,9 +65,15 @@ pub(super) struct PeerPath {
 }
 
 impl PeerTable {
-    pub(super) fn path(&mut self, destination: NodeId) -> PeerPath {
-        self.used.insert(destination);
+    pub(super) fn path(&self, destination: NodeId) -> PeerPath {
         PeerPath { to: destination, needs_relay: self.unreachable.contains(&destination) }
+    }
+
+    /// Returns the nodes to probe in the next round.
+    fn start_probes(&mut self) -> BTreeSet<NodeId> {
+        let nodes = self.used.keys().chain(&self.unreachable).copied().collect();
+        self.used.retain(|_, requests| Arc::strong_count(requests) > 1);
+        nodes
     }
 }
 
@@ -110,6 +119,7 @@ impl Relays {
         deadline: Instant,
         exchange: impl Future<Output = Result<T, PeerRequestError>>,
     ) -> Result<T, PeerRequestError> {
+        let _in_use = Arc::clone(self.peers().used.entry(next).or_default());
         let reply = tokio::select! {
             biased;
             reply = exchange => reply,
@@ -140,8 +150,9 @@ impl Relays {
         if view.format_level < features::RELAYS || !view.lease_live || !view.is_live(destination) {
             return None;
         }
-        let candidates =
-            view.live_nodes().filter(|node| *node != view.this_node && !unreachable.contains(node));
+        let candidates = view
+            .live_nodes()
+            .filter(|node| ![view.this_node, destination].contains(node) && !unreachable.contains(node));
         let candidates: Vec<NodeId> = candidates.collect();
         candidates
             .get(self.next_relay.fetch_add(1, Ordering::Relaxed).checked_rem(candidates.len())?)
@@ -156,7 +167,7 @@ impl Relays {
             let nodes = {
                 let (view, mut peers) = (cluster.view(), self.peers());
                 peers.unreachable.retain(|node| view.members.contains_key(node));
-                &std::mem::take(&mut peers.used) | &peers.unreachable
+                peers.start_probes()
             };
             join_all(nodes.into_iter().map(|node| self.probe(cluster, node, &request))).await;
         }
@@ -183,9 +194,6 @@ impl Relays {
                 tracing::warn!(%node, "the link to a live node has failed; relaying its calls");
             }
             self.link_failures.notify_waiters();
-        } else if cluster.view().is_live(node) {
-            // Requests may still be waiting.
-            self.peers().used.insert(node);
         }
     }
 
@@ -217,12 +225,13 @@ pub(super) fn wrap(
 
 /// Relays a call for another node, and returns the owner's reply unchanged.
 pub async fn relay(
+    relays: &Relays,
     cluster: &ClusterClient,
     RelayRequest { to, is_large, time_left_ms, request }: RelayRequest,
 ) -> Bytes {
     let class = if is_large { TrafficClass::Bulk } else { TrafficClass::Requests };
     let deadline = Instant::now() + Duration::from_millis(time_left_ms.into());
-    let reply = match cluster.request(to, class, request, deadline).await {
+    let reply = match relays.on_link(to, deadline, cluster.request(to, class, request, deadline)).await {
         Ok(reply) => return reply,
         Err(PeerRequestError::NotSent(_) | PeerRequestError::Overloaded) => {
             CallReply::Moved { epoch: Epoch(0) }
@@ -241,5 +250,22 @@ pub fn restore_error(error: RpcError) -> RpcError {
         PeerReply::Call(CallReply::Moved { .. }) => PeerRequestError::NotSent(reason).into(),
         PeerReply::Call(CallReply::InDoubt { .. }) => PeerRequestError::Unknown(reason).into(),
         _ => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn link_is_probed_while_a_request_waits() {
+        let (relays, node) = (Relays::default(), NodeId(1));
+        let is_probed = || relays.peers().start_probes().contains(&node);
+        let mut request =
+            Box::pin(relays.on_link(node, Instant::now(), std::future::pending::<Result<(), _>>()));
+        assert!(futures::poll!(&mut request).is_pending());
+        assert_eq!([is_probed(), is_probed(), is_probed()], [true; 3]);
+        drop(request);
+        assert_eq!([is_probed(), is_probed()], [true, false]);
     }
 }

@@ -23,7 +23,7 @@ use shardloom_protocol::peer::{PeerReply, PeerRequest, RelayRequest};
 use shardloom_sharding::ids::NodeId;
 use shardloom_threads::run_on_call_threads;
 use shardloom_transport::{TrafficClass, Tunnel};
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, split};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader, split};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::TaskTracker;
@@ -32,7 +32,7 @@ use super::{ForwardAttempt, owner_changed};
 use crate::access::Identity;
 use crate::calls::outcome::{CallLocation, CallResponse};
 use crate::calls::request::{CallKind, CallRequest, StreamedBodies};
-use crate::calls::router::relays::wrap;
+use crate::calls::router::relays::{Relays, wrap};
 use crate::calls::router::{CallRouter, RouteState, RouteStep, ShardOwner};
 use crate::cluster::ClusterClient;
 use crate::cluster::peers::PeerRequestError;
@@ -121,12 +121,13 @@ async fn open_tunnel(
 }
 
 /// Relays a streamed call for another node, until that node closes the tunnel.
-pub async fn relay_stream(cluster: &ClusterClient, relay: RelayRequest, inbound: Tunnel) {
+pub async fn relay_stream(relays: &Relays, cluster: &ClusterClient, relay: RelayRequest, inbound: Tunnel) {
     let deadline = Instant::now() + Duration::from_millis(relay.time_left_ms.into());
-    let Ok(outbound) = cluster.tunnel(relay.to, deadline).await else { return };
+    let Ok(outbound) = relays.on_link(relay.to, deadline, cluster.tunnel(relay.to, deadline)).await else {
+        return;
+    };
     let stop_signal = inbound.stopped();
-    let ((mut from_sender, mut to_sender), (mut from_owner, mut to_owner)) =
-        (split(inbound), split(outbound));
+    let ((mut from_sender, mut to_sender), (from_owner, mut to_owner)) = (split(inbound), split(outbound));
     // After an error, the missing end marker tells the receiver that the body is incomplete.
     let copy_request = async {
         let _ = write_chunk(&mut to_owner, &BodyPart::Data(relay.request)).await;
@@ -134,7 +135,12 @@ pub async fn relay_stream(cluster: &ClusterClient, relay: RelayRequest, inbound:
         let _ = to_owner.shutdown().await;
     };
     let copy_response = async {
-        let _ = tokio::io::copy(&mut from_owner, &mut to_sender).await;
+        let mut from_owner = BufReader::new(from_owner);
+        // As on a direct path, a failed probe does not end a response that has started.
+        let start = async { Ok(from_owner.fill_buf().await.is_ok()) };
+        if matches!(relays.on_link(relay.to, deadline, start).await, Ok(true)) {
+            let _ = tokio::io::copy_buf(&mut from_owner, &mut to_sender).await;
+        }
         let _ = to_sender.shutdown().await;
     };
     tokio::select! {
