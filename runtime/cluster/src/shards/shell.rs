@@ -5,14 +5,15 @@
 //! decisions are made in the cores, so this module is only `select!`, `step` and `match`.
 //!
 //! `inputs` batches messages and writes, `commands` executes the node core's commands, `status_updates`
-//! broadcasts the leader's view, `disk_space` rejects writes that the disk cannot take, and `states` connects
-//! the shell to the shard states.
+//! broadcasts the leader's view, `disk_space` rejects writes that the disk cannot take, `renewals` holds back
+//! renewals on a one-way link, and `states` connects the shell to the shard states.
 
 mod commands;
 mod disk_space;
 mod inputs;
 mod machine_pause;
 mod move_wait;
+mod renewals;
 mod states;
 mod status_updates;
 
@@ -37,6 +38,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Interval, MissedTickBehavior};
 
 use self::inputs::{ITERATION_MESSAGES_MAX, PendingInputs};
+use self::renewals::RenewalGate;
 use crate::control_log::writer::with_timestamp;
 use crate::leadership::inputs::{LeaderDriver, LeaderUpdate};
 use crate::leadership::status::StatusCell;
@@ -117,6 +119,7 @@ pub struct Shell {
     is_leaving: bool,
     /// The last logged stall.
     stall: Option<Stall>,
+    renewals: RenewalGate,
     /// Shards to serve once their state is open, with the end positions of their logs.
     to_open: Vec<states::PendingOpen>,
     /// The damaged copies that the core does not know of yet.
@@ -139,6 +142,7 @@ impl Shell {
             space: DiskState::default(),
             is_leaving: false,
             stall: None,
+            renewals: RenewalGate::default(),
             to_open: Vec::new(),
             damaged_copies: Vec::new(),
             opening: JoinSet::new(),
@@ -266,6 +270,9 @@ impl Shell {
     }
 
     fn on_incoming(&mut self, message: ShellMessage) {
+        if let ShellMessage::Protocol(from, _) | ShellMessage::Update(from, _) = &message {
+            self.renewals.record_message(*from);
+        }
         match message {
             ShellMessage::Protocol(from, message) => self.deliver(from, message),
             ShellMessage::Update(from, event) => {

@@ -12,9 +12,9 @@ use shardloom_transport::TrafficClass;
 
 use super::Shell;
 use super::disk_space::payload_bytes;
-use crate::ClusterError;
 use crate::shards::log_entries::LoggedEntry;
 use crate::shards::state::SnapshotRequest;
+use crate::{ClusterError, clock};
 
 /// Log filters refer to this target, so it does not follow the module path.
 const LOG_TARGET: &str = "shardloom_cluster::shards::shell::obey";
@@ -112,6 +112,11 @@ impl Shell {
     pub(super) fn send(&mut self, recipient: NodeId, message: PeerMessage) {
         if recipient == self.parts.me {
             self.loopback.push_back(message);
+            return;
+        }
+        if matches!(message, PeerMessage::ToLeader(ToLeader::Renew { .. }))
+            && !self.renewals.admit(recipient, clock::now(), self.parts.timing.lease)
+        {
             return;
         }
         let class = match message {
