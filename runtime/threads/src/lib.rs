@@ -20,5 +20,5 @@ mod thread_kind;
 pub use disk::{expects_disk_waits, read_disk};
 pub use meter::time_poll;
 pub use migration::{run_on_call_threads, stay_in_pool};
-pub use runtime::{CallRuntime, CallThreads};
+pub use runtime::{BLOCKING_IDLE_MAX, CallRuntime, CallThreads};
 pub use socket::MigratingSocket;

@@ -17,6 +17,9 @@ use crate::thread_kind::ThreadKind;
 
 /// The interval at which thread usage is sampled. A burst waits one or two intervals for the pool.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(100);
+/// The idle timeout of a blocking thread. The allocator keeps pages for each thread, and an idle thread
+/// never reclaims the blocks that others free in them. When it exits, the other threads can use its pages.
+pub const BLOCKING_IDLE_MAX: Duration = Duration::from_millis(20);
 
 thread_local! {
     /// The runtimes that this thread belongs to.
@@ -114,7 +117,7 @@ impl CallRuntime {
     /// disk. Fails if the system is out of threads or file descriptors.
     pub fn start(pool_threads: usize) -> io::Result<CallRuntime> {
         let mut single = Builder::new_current_thread();
-        let single = metered(&mut single).build()?;
+        let single = configure(&mut single).build()?;
         let runtimes = Arc::new(RuntimePair {
             single: single.handle().clone(),
             pool: OnceLock::new(),
@@ -126,7 +129,7 @@ impl CallRuntime {
         let (mut pool, pool_ref, single_ref) =
             (Builder::new_multi_thread(), Arc::downgrade(&runtimes), Arc::downgrade(&runtimes));
         pool.worker_threads(pool_threads).on_thread_start(move || CURRENT.set(pool_ref.clone()));
-        let pool = metered(&mut pool).build()?;
+        let pool = configure(&mut pool).build()?;
         runtimes.pool.get_or_init(|| pool.handle().clone());
 
         let (shutdown, (is_running, running_rx)) = (CancellationToken::new(), mpsc::sync_channel(0));
@@ -168,11 +171,12 @@ impl CallRuntime {
     }
 }
 
-fn metered(builder: &mut Builder) -> &mut Builder {
+fn configure(builder: &mut Builder) -> &mut Builder {
     let on_park = || {
         meter::on_park();
         stages::on_park();
     };
+    builder.thread_keep_alive(BLOCKING_IDLE_MAX);
     builder.enable_all().on_thread_unpark(on_unpark).on_thread_park(on_park)
 }
 

@@ -4,14 +4,10 @@
 
 use std::io;
 use std::panic::resume_unwind;
-use std::time::Duration;
 
+use shardloom_threads::BLOCKING_IDLE_MAX;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio_util::task::AbortOnDropHandle;
-
-/// The idle timeout of a blocking thread. The allocator keeps pages for each thread, and an idle thread
-/// never reclaims the blocks that others free in them. When it exits, the other threads can use its pages.
-const BLOCKING_IDLE_MAX: Duration = Duration::from_millis(20);
 
 /// The runtime for cluster coordination. Shuts down in the background when dropped.
 pub(crate) struct ControlThreads(Option<Runtime>);

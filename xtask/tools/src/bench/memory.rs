@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use shardloom_harness::clients::run_clients_during;
+use shardloom_harness::clients::{run_clients, run_clients_during};
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::live::socket::Socket;
 use shardloom_harness::live::{self, LiveLoad};
@@ -30,6 +30,9 @@ const SOCKET_INTERVAL: Duration = Duration::from_secs(1);
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(10);
 const ROOMS: usize = 5;
 const CYCLES_PER_REPORT: u32 = 10;
+/// The calls per node before the first cycle. A node records its last 100,000 calls, and that record would
+/// otherwise grow during the cycles. The margin covers uneven shares of the keys.
+const WARM_UP_CALLS_PER_NODE: u32 = 125_000;
 
 /// Measure the memory of nodes: first idle, then once a minute under load.
 #[derive(Args)]
@@ -90,6 +93,10 @@ impl MemoryBench {
             LiveLoad::deploy(&cluster)?;
         }
         let addresses = Vec::from_iter(cluster.running().map(|node| node.addresses.http));
+        if self.cycles.is_some() {
+            warm_up(&addresses)?;
+            report("warm", &cluster)?;
+        }
         let (calls, sockets) = (OperationCounts::default(), OperationCounts::default());
         let clients = (0..CALLERS).map(LoadClient::Caller).chain(self.mixed.then_some(LoadClient::Sockets));
         let run_client = |client, stop: &AtomicBool| {
@@ -135,6 +142,19 @@ impl MemoryBench {
             connection = calls.record(opened.and_then(|mut open| open.exchange(&request).map(|()| open)));
         }
     }
+}
+
+fn warm_up(addresses: &[SocketAddr]) -> Result<()> {
+    let calls = WARM_UP_CALLS_PER_NODE * addresses.len() as u32;
+    run_clients(0..CALLERS, |caller| {
+        let mut connection = Connection::open(addresses[caller as usize % addresses.len()])?;
+        for sequence in (caller..calls).step_by(CALLERS as usize) {
+            let (method, body) = if sequence < KEYS { ("add", "1") } else { ("get", "") };
+            connection.exchange(&encode_call(WORKLOAD, &format!("k{}", sequence % KEYS), method, body))?;
+        }
+        Ok(())
+    })?;
+    Ok(())
 }
 
 /// Drains each node in turn, and adds it again.
