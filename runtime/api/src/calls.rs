@@ -9,8 +9,11 @@ use crate::endpoint::{Content, Endpoint, Verb};
 pub const TIMEOUT_HEADER: &str = "shardloom-timeout-ms";
 /// The idempotency key, which makes a call execute once however often it is sent.
 pub const IDEMPOTENCY_HEADER: &str = "idempotency-key";
+/// The ID of the node's cluster. In a request, the only cluster that may execute it.
+pub const CLUSTER_HEADER: &str = "shardloom-cluster";
 /// The headers that Shardloom adds to every call response, if their values are known.
-pub const REPLY_HEADERS: [&str; 5] = [
+pub const REPLY_HEADERS: [&str; 6] = [
+    CLUSTER_HEADER,
     "shardloom-node",
     "shardloom-node-http",
     "shardloom-shard",

@@ -46,6 +46,8 @@ codes! {
     Forbidden = ("forbidden", 403, "Permission denied", No),
     /// No workload has that name.
     UnknownWorkload = ("unknown-workload", 404, "Workload not found", No),
+    /// The request names another cluster.
+    WrongCluster = ("wrong-cluster", 421, "This node belongs to another cluster", No),
     /// No such path.
     UnknownRoute = ("unknown-route", 404, "Path not found", No),
     /// The path exists, but does not support the method.

@@ -5,7 +5,7 @@ use schemars::transform::{Transform, transform_subschemas};
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-use crate::calls::{CALL, IDEMPOTENCY_HEADER, REPLY_HEADERS, TIMEOUT_HEADER, WEB};
+use crate::calls::{CALL, CLUSTER_HEADER, IDEMPOTENCY_HEADER, REPLY_HEADERS, TIMEOUT_HEADER, WEB};
 use crate::endpoint::{Content, Endpoint, Operation, SchemaFn, Verb};
 use crate::events::{EVENTS, LAST_EVENT_ID};
 use crate::problem::{self, Problem};
@@ -120,7 +120,9 @@ impl Schemas {
             }
         }
         let headers: &[(&str, &str)] = match operation.path {
-            path if path == CALL.path => &[(TIMEOUT_HEADER, "integer"), (IDEMPOTENCY_HEADER, "string")],
+            path if path == CALL.path => {
+                &[(TIMEOUT_HEADER, "integer"), (IDEMPOTENCY_HEADER, "string"), (CLUSTER_HEADER, "string")]
+            }
             path if path == EVENTS.path => &[(LAST_EVENT_ID, "integer")],
             _ => &[],
         };

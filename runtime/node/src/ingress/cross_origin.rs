@@ -1,11 +1,13 @@
 //! CORS for the API. Pages from the configured origins may call the endpoints that need no API token, and
 //! read the responses.
 
+use std::convert::Infallible;
 use std::time::Duration;
 
 use axum::Router;
 use axum::extract::Request;
-use tower::Layer;
+use axum::response::Response;
+use tower::{Layer, Service, service_fn};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Cors, CorsLayer, ExposeHeaders};
 
 use super::auth::PublicPaths;
@@ -69,6 +71,7 @@ fn is_public_api(public_paths: &PublicPaths, path: &str) -> bool {
 #[derive(Clone)]
 pub(super) struct CorsRoutes {
     pub(super) routes: Cors<Router>,
+    layer: CorsLayer,
     public_paths: PublicPaths,
 }
 
@@ -95,7 +98,17 @@ impl CorsRoutes {
             .allow_headers(AllowHeaders::mirror_request())
             .max_age(PREFLIGHT_MAX_AGE)
             .expose_headers(ExposeHeaders::any());
-        Some(CorsRoutes { routes: layer.layer(routes.clone()), public_paths: public_paths.clone() })
+        Some(CorsRoutes { routes: layer.layer(routes.clone()), layer, public_paths: public_paths.clone() })
+    }
+
+    /// Adds the CORS headers to a response that no route has produced.
+    pub(super) async fn expose(
+        &self,
+        request: Request,
+        mut response: Response,
+    ) -> Result<Response, Infallible> {
+        let respond = service_fn(move |_: Request| std::future::ready(Ok(std::mem::take(&mut response))));
+        self.layer.layer(respond).call(request).await
     }
 
     /// Returns whether CORS applies to this path.

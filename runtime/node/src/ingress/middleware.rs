@@ -16,7 +16,7 @@ use tower::Service;
 
 use super::auth::PublicPaths;
 use super::calls::error_headers::ErrorHeaders;
-use super::calls::{self, CALL_PREFIX, conformance, grpc};
+use super::calls::{self, CALL_PREFIX, conformance, grpc, headers};
 use super::connection::RemoteAddr;
 use super::cross_origin::{self, CorsRoutes};
 use super::hosts;
@@ -83,6 +83,7 @@ impl IngressRoutes {
         // A workload may have its own host.
         let request = hosts::route_by_host(&view, request, trusted_proxies);
         let error_headers = ErrorHeaders::for_request(server, &view, &request);
+        let cluster = view.cluster_id;
         drop(view);
         if let Some(response) =
             error_headers.as_ref().and_then(|error_headers| error_headers.preflight(&request))
@@ -91,19 +92,22 @@ impl IngressRoutes {
         }
         let grpc_type = grpc::content_type(request.headers());
         let validation = conformance::check(&request)
-            .and_then(|()| cross_origin::check(&request, &self.public_paths, origins));
+            .and_then(|()| cross_origin::check(&request, &self.public_paths, origins))
+            .map(|()| headers::reject_other_cluster(request.headers(), cluster));
         let cors_routes = self.cors_routes.as_ref().filter(|cors| cors.applies_to(request.uri().path()));
         let response = match (validation, cors_routes) {
             (Err(problem), _) if request.method() == Method::HEAD => {
                 with_length(problem.into_response()).map(|_| Body::empty())
             }
             (Err(problem), _) => problem.into_response(),
-            (Ok(()), Some(cors)) => cors.routes.clone().call(request).await?,
+            (Ok(Some(rejection)), Some(cors)) => Box::pin(cors.expose(request, rejection)).await?,
+            (Ok(Some(rejection)), None) => rejection,
+            (Ok(None), Some(cors)) => cors.routes.clone().call(request).await?,
             // Fast path: most requests are calls, whose handler parses the path itself, so skip the router.
-            (Ok(()), None) if is_call(&request) => {
+            (Ok(None), None) if is_call(&request) => {
                 with_length(calls::call(State(Arc::clone(server)), request).await)
             }
-            (Ok(()), None) => self.client_routes.clone().call(request).await?,
+            (Ok(None), None) => self.client_routes.clone().call(request).await?,
         };
         let response = grpc::translate_error(response, grpc_type);
         Ok(match error_headers {

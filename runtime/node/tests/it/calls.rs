@@ -372,3 +372,19 @@ async fn latin1_headers_are_accepted() {
         );
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn call_for_another_cluster_does_not_run() {
+    const HEADER: &str = "shardloom-cluster";
+    let cluster = TestCluster::start(1).await;
+    let (client, id) = (cluster.client(0), cluster.view(0).cluster_id.to_string());
+    client.deploy("word-count").await;
+    for other in ["0123456789abcdef", "production", ""] {
+        let reply = client.call_with("word-count", "k", "add", &[(HEADER, other)], b"").await;
+        reply.problem(421, "wrong-cluster", "no");
+        assert_eq!(reply.header(HEADER), id);
+    }
+    let reply = client.call_with("word-count", "k", "add", &[(HEADER, &id)], b"").await;
+    assert_eq!(reply.text(), "1");
+    assert_eq!(reply.header(HEADER), id);
+}

@@ -56,7 +56,7 @@ impl GrpcStatus {
             Code::Invalid | Code::BadRequest | Code::KeyReused => GrpcStatus::InvalidArgument,
             Code::NotFound => GrpcStatus::NotFound,
             Code::Conflict => GrpcStatus::Aborted,
-            Code::Failed | Code::Refused => GrpcStatus::FailedPrecondition,
+            Code::Failed | Code::Refused | Code::WrongCluster => GrpcStatus::FailedPrecondition,
             Code::Unauthenticated => GrpcStatus::Unauthenticated,
             Code::Forbidden => GrpcStatus::PermissionDenied,
             Code::UnknownWorkload | Code::UnknownRoute | Code::MethodNotAllowed | Code::NotImplemented => {

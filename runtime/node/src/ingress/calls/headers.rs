@@ -5,24 +5,27 @@ use std::fmt::{Display, Write};
 
 use axum::body::Body;
 use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use axum::response::Response;
+use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use shardloom_api::calls::CLUSTER_HEADER;
 use shardloom_control::AccessTokens;
 use shardloom_host::fields;
 use shardloom_protocol::call::ReplySource;
-use shardloom_sharding::ids::Epoch;
+use shardloom_sharding::ids::{ClusterId, Epoch};
 
 use crate::access::token_secret;
 use crate::calls::outcome::CallLocation;
+use crate::problem::{Code, Problem};
 use crate::view::View;
 
 /// The prefix of Shardloom's own headers.
 const OWN_PREFIX: &str = "shardloom-";
 /// The caller's timeout, in milliseconds.
 pub const TIMEOUT_MS: &str = "shardloom-timeout-ms";
+const CLUSTER: HeaderName = HeaderName::from_static(CLUSTER_HEADER);
 /// The node that ran the call.
 const NODE: HeaderName = HeaderName::from_static("shardloom-node");
 /// That node's HTTP address. A client can send later calls for the same key there directly.
@@ -38,7 +41,7 @@ const VERSION: HeaderName = HeaderName::from_static("shardloom-workload-version"
 const REPLAYED: HeaderName = HeaderName::from_static("idempotent-replayed");
 
 /// Number of headers that a node adds to most responses: where the call ran, and the body's type and length.
-const ADDED_MAX: usize = 7;
+const ADDED_MAX: usize = 8;
 /// The usual total size of the values that say where a call ran.
 const LOCATION_BYTES: usize = 96;
 
@@ -149,6 +152,7 @@ pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &Vie
             headers.insert(name, value);
         }
     };
+    add(CLUSTER, &view.cluster_id);
     add(NODE, &location.node);
     if let Some(member) = view.members.get(&location.node) {
         add(NODE_HTTP, &member.http);
@@ -159,6 +163,14 @@ pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &Vie
     if location.reply_source == ReplySource::Before {
         headers.insert(REPLAYED, HeaderValue::from_static("true"));
     }
+}
+
+/// Returns the error response if a request is meant for another cluster.
+pub fn reject_other_cluster(headers: &HeaderMap, cluster: ClusterId) -> Option<Response> {
+    let parse = |value: &HeaderValue| value.to_str().ok()?.parse::<ClusterId>().ok();
+    let expected = headers.get_all(CLUSTER).iter().find(|value| parse(value) != Some(cluster))?;
+    let detail = format!("this node belongs to cluster {cluster}, not {expected:?}: check its address");
+    Some(([(CLUSTER, cluster.to_string())], Problem::new(Code::WrongCluster, detail)).into_response())
 }
 
 /// Removes Shardloom's own headers.
