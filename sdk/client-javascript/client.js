@@ -237,11 +237,9 @@ export class Client {
       }
       signal?.throwIfAborted();
       this.#router.recordFailure(at, met);
-      if (isUrlFault(met)) {
-        if (met.code !== "bad-answer") candidates = alternatives;
-        // Later calls avoid this node, even if this call cannot be retried.
-        this.#leave(at);
-      }
+      if (isUrlFault(met) && met.code !== "bad-answer") candidates = alternatives;
+      // Later calls avoid this node, even if this call cannot be retried. A dashboard's port returns 401.
+      if (isUrlFault(met) || met.status === 401) this.#leave(at);
       // A long call can lose its connection or its owner at any time, and then needs time for its retries.
       const wasCutOff = met.executed === "unknown" && met.code !== "deadline-exceeded";
       if (!hasTimeout && wasCutOff) retryDeadline = Math.min(performance.now() + TIMEOUT_MS, deadline);
@@ -294,7 +292,7 @@ async function exchange(url, request, { deadline, hasTimeout, hung, pin }) {
     clearTimeout(timer);
     for (const signal of signals) signal.removeEventListener("abort", abort);
   }
-  if (isReply(response, content)) return { reply: { body: content, headers: response.headers } };
+  if (isReply(response, content, pin.id !== undefined)) return { reply: { body: content, headers: response.headers } };
   return { error: fromResponse(origin, response, content), waitMin: retryAfter(response.headers) };
 }
 

@@ -108,15 +108,17 @@ export function isUrlFault({ code, status }) {
 }
 
 /**
- * Returns true if a response is a handler's reply, and not an error or another server's web page. The node's
- * headers are not required, because a proxy may strip them.
+ * Returns true if a response is a handler's reply, and not an error or another server's response. A proxy may
+ * strip the node's headers, so they are required only once the client has a cluster ID.
  * @param {{ status: number, headers: Headers }} response
  * @param {Uint8Array} body
+ * @param {boolean} isPinned
  */
-export function isReply({ status, headers }, body) {
+export function isReply({ status, headers }, body, isPinned) {
   if (status !== 200) return false;
-  if (mediaType(headers)?.toLowerCase() !== "text/html") return true;
   if ([...headers.keys()].some((name) => name.startsWith("shardloom-"))) return true;
+  if (isPinned) return false;
+  if (mediaType(headers)?.toLowerCase() !== "text/html") return true;
   // The type is not enough: a mock in Express or Flask gives it to any text.
   return !DECODER.decode(body.subarray(0, EXCERPT_BYTES_MAX)).trimStart().startsWith("<");
 }

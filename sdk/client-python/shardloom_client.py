@@ -366,12 +366,11 @@ class Client:
                 return outcome
             error, wait_min = outcome
             router.record_failure(at, error)
-            if is_url_fault(error):
-                if error.code != "bad-answer":
-                    candidates.discard(at)
-                # Later calls avoid this node, even if this call cannot be retried.
-                if self._current == at:
-                    self._current = (at + 1) % len(self._nodes)
+            if is_url_fault(error) and error.code != "bad-answer":
+                candidates.discard(at)
+            # Later calls avoid this node, even if this call cannot be retried. A dashboard's port returns 401.
+            if (is_url_fault(error) or error.status == 401) and self._current == at:
+                self._current = (at + 1) % len(self._nodes)
             has_expired = not has_timeout and error.code == "deadline-exceeded"
             # A long call can lose its connection or its owner at any time, and then needs time for its retries.
             if not has_timeout and error.executed == "unknown":
@@ -525,7 +524,7 @@ class _Node:
             connection.close()
         else:
             self._idle.get().append(connection)
-        if is_reply(response.status, received, content):
+        if is_reply(response.status, received, content, is_pinned=self._pin.id is not None):
             return Reply(content, received, tries)
         return from_response(self.url, response.status, received, content), retry_after(received)
 

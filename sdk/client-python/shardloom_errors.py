@@ -137,15 +137,16 @@ def is_url_fault(error: CallError) -> bool:
     return error.status is None or error.code in ("bad-answer", "wrong-cluster")
 
 
-def is_reply(status: int, headers: Mapping[str, str], body: bytes) -> bool:
-    """Returns true if a response is a handler's reply, and not an error or another server's web page.
+def is_reply(status: int, headers: Mapping[str, str], body: bytes, *, is_pinned: bool) -> bool:
+    """Returns true if a response is a handler's reply, and not an error or another server's response.
 
-    The node's headers are not required, because a proxy may strip them.
+    A proxy may strip the node's headers, so they are required only once the client has a cluster ID.
     """
     start = body[:EXCERPT_BYTES_MAX].removeprefix(codecs.BOM_UTF8).lstrip()
     # The type is not enough: a mock in Flask or Express gives it to any text.
     is_html = start.startswith(b"<") and media_type(headers).lower() == "text/html"
-    return status == 200 and (not is_html or any(name.startswith("shardloom-") for name in headers))
+    is_from_node = any(name.startswith("shardloom-") for name in headers)
+    return status == 200 and (is_from_node or not (is_pinned or is_html))
 
 
 def from_response(url: str, status: int, headers: Mapping[str, str], body: bytes) -> CallError:

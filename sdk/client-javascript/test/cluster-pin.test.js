@@ -28,6 +28,15 @@ test("a URL of another cluster is skipped with one warning", async (context) => 
   assert.ok(warn.calls[0].arguments[0].includes(other.url));
 });
 
+test("the URLs of other services are left", async () => {
+  const dashboard = await serve(problem(401, "unauthenticated"));
+  const other = await serve(respond(200, "application/json", "{}"));
+  const client = new Client([dashboard.url, other.url, (await serve(ok("a"))).url], { cluster: "a" });
+  await assert.rejects(client.call("w", "k"), { code: "unauthenticated" });
+  await assert.rejects(client.call("w", "k"), { code: "bad-answer" });
+  assert.equal((await client.call("w", "k")).text(), "a");
+});
+
 test("the majority's ID is adopted unless the ID is fixed", async (context) => {
   mockWarn(context);
   for (const [cluster, expected] of [[undefined, [undefined, "a", "b"]], ["a", ["a", "a", "a"]]]) {

@@ -39,6 +39,13 @@ class ClusterPinning(unittest.TestCase):
         self.assertEqual(sent_ids(other), ["a", "a"])
         self.assertEqual([other.url in warning for warning in self.warnings], [True])
 
+    def test_other_services_are_left(self):
+        dashboard, other = self.serve(problem(401, "unauthenticated", "no")), self.serve(ok())
+        client = self.client(dashboard.url, other.url, self.serve(WRONG).url, self.serve(OK_A).url, cluster="a")
+        self.assertRaisesRegex(BadCall, "unauthenticated", client.call, "w", "k")
+        self.assertRaisesRegex(InDoubt, "bad-answer", client.call, "w", "k")
+        self.assertEqual(client.call("w", "k").headers["shardloom-cluster"], "a")
+
     def test_majority_is_adopted_unless_the_id_is_fixed(self):
         for cluster, expected in [(None, [None, "a", "b"]), ("a", ["a", "a", "a"])]:
             first = self.serve(OK_A, WRONG, OK_B)
