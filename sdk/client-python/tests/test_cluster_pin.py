@@ -41,7 +41,8 @@ class ClusterPinning(unittest.TestCase):
 
     def test_other_services_are_left(self):
         dashboard, other = self.serve(problem(401, "unauthenticated", "no")), self.serve(ok())
-        client = self.client(dashboard.url, other.url, self.serve(WRONG).url, self.serve(OK_A).url, cluster="a")
+        servers = [dashboard, other, self.serve(WRONG), self.serve(OK_A)]
+        client = self.client(*(server.url for server in servers), cluster="a")
         self.assertRaisesRegex(BadCall, "unauthenticated", client.call, "w", "k")
         self.assertRaisesRegex(InDoubt, "bad-answer", client.call, "w", "k")
         self.assertEqual(client.call("w", "k").headers["shardloom-cluster"], "a")
