@@ -185,7 +185,7 @@ export function fromResponse(origin, { status, headers }, body) {
     }
   }
   const excerpt = type === "text/plain" ? DECODER.decode(body.subarray(0, EXCERPT_BYTES_MAX)).trim() : "";
-  const ending = status === 200 ? " with an HTML page that is not from a node" : " without a problem document";
+  const ending = status === 200 ? " without the headers of a node" : " without a problem document";
   const detail = `${origin}: status ${status}${excerpt ? `: ${excerpt}` : ending}`;
   return { code: "bad-answer", detail, executed: "unknown", retryable: false, status };
 }

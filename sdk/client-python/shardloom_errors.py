@@ -170,7 +170,7 @@ def from_response(url: str, status: int, headers: Mapping[str, str], body: bytes
         except (ValueError, KeyError, TypeError, AttributeError):
             pass
     excerpt = body[:EXCERPT_BYTES_MAX].decode(errors="replace").strip()
-    ending = " with an HTML page that is not from a node" if status == 200 else " without a problem document"
+    ending = " without the headers of a node" if status == 200 else " without a problem document"
     if excerpt and media_type(headers) == "text/plain":
         ending = f": {excerpt}"
     return CallError("bad-answer", f"{url}: status {status}{ending}", executed="unknown", status=status)
