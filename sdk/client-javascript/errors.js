@@ -116,7 +116,8 @@ export function isUrlFault({ code, status }) {
  */
 export function isReply({ status, headers }, body, isPinned) {
   if (status !== 200) return false;
-  if ([...headers.keys()].some((name) => name.startsWith("shardloom-"))) return true;
+  // Listing the headers sorts them, which the usual reply can avoid.
+  if (headers.has("shardloom-node") || [...headers.keys()].some((name) => name.startsWith("shardloom-"))) return true;
   if (isPinned) return false;
   if (mediaType(headers)?.toLowerCase() !== "text/html") return true;
   // The type is not enough: a mock in Express or Flask gives it to any text.
