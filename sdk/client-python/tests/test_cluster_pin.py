@@ -1,11 +1,11 @@
 """URL lists that span two clusters."""
 
-import unittest
 from contextlib import ExitStack
 
 from cluster import GUESTS, Cluster
 from shardloom_client import BadCall, Client, InDoubt, Unavailable
-from test_client import OVERLOADED, OWNER_LOST, Server, ok, problem
+from test_client import OVERLOADED, OWNER_LOST, ok, problem
+from test_failover import ServerTestCase
 
 OK_A, OK_B = ok(shardloom_cluster="a"), ok(shardloom_cluster="b")
 WRONG = problem(421, "wrong-cluster", "no", shardloom_cluster="b")
@@ -15,18 +15,11 @@ def sent_ids(server):
     return [headers.get("shardloom-cluster") for _, headers, _ in server.got]
 
 
-class ClusterPinning(unittest.TestCase):
+class ClusterPinning(ServerTestCase):
     def setUp(self):
         self.resources = ExitStack()
         self.addCleanup(self.resources.close)
         self.warnings = self.resources.enter_context(self.assertLogs("shardloom_client")).output
-
-    def serve(self, *script):
-        server = Server(*script)
-        handler_class = server.http.RequestHandlerClass
-        handler_class.do_GET = handler_class.do_POST
-        self.addCleanup(server.end)
-        return server
 
     def client(self, *urls, **options):
         return self.resources.enter_context(Client(urls, **options))

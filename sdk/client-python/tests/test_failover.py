@@ -13,7 +13,7 @@ from shardloom_client import BadCall, Client, InDoubt, Unavailable, with_options
 from test_client import OVERLOADED, OWNER_LOST, Server, ok, problem, refusing
 
 
-class Failover(unittest.TestCase):
+class ServerTestCase(unittest.TestCase):
     def serve(self, *script):
         server = Server(*script)
         handler_class = server.http.RequestHandlerClass
@@ -21,6 +21,8 @@ class Failover(unittest.TestCase):
         self.addCleanup(server.end)
         return server
 
+
+class Failover(ServerTestCase):
     def hung(self):
         listener = socket.create_server(("127.0.0.1", 0))
         self.addCleanup(listener.close)
