@@ -2,7 +2,7 @@
 //!
 //! Anything that may block is delegated: messages to the [`Outbox`], control log entries to their own tasks,
 //! disk writes to the write-ahead log's queue, and the opening of shard states to blocking threads. All
-//! decisions are made in the cores, so this module is only `select!`, `step` and `match`.
+//! safety decisions are made in the cores, so this module is mostly `select!`, `step` and `match`.
 //!
 //! `inputs` batches messages and writes, `commands` executes the node core's commands, `status_updates`
 //! broadcasts the leader's view, `disk_space` rejects writes that the disk cannot take, `renewals` holds back

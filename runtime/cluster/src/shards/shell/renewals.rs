@@ -1,7 +1,7 @@
 //! Suspends lease renewals while nothing arrives from the leader.
 //!
 //! If only the leader's packets are lost, this node loses its lease, but its renewals would keep its shards
-//! from moving until the connection times out. The leader sends its status to every member unasked, which
+//! from moving until the connection times out. The leader broadcasts its status to all members, which
 //! ends the suspension. To the protocol, a suspended renewal is a lost message.
 
 use std::time::Duration;
@@ -34,7 +34,8 @@ mod tests {
 
     #[test]
     fn suspends_until_the_leader_responds_or_changes() {
-        let (leader, other, lease) = (NodeId(1), NodeId(2), Duration::from_secs(1));
+        let (leader, other) = (NodeId(1), NodeId(2));
+        let lease = Duration::from_secs(1);
         let at = |leases: u32| Time(0) + lease * leases;
         let mut gate = RenewalGate::default();
         assert!(gate.admit(leader, at(0), lease));
