@@ -13,6 +13,7 @@
 //! - [`links`]: links between Markdown pages.
 //! - [`machine_traces`]: paths and hosts that are specific to an author's machine.
 //! - [`python_modules`]: module names that both Python packages use.
+//! - [`versions`]: the versions of the npm and Python packages.
 //! - [`rules`]: the protocol rules in the code and in their documentation.
 
 pub mod code_map;
@@ -25,6 +26,7 @@ pub mod node_layers;
 pub mod python_modules;
 pub mod rules;
 pub mod tree;
+pub mod versions;
 pub mod width;
 
 pub use tree::Tree;

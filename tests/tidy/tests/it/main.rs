@@ -1,7 +1,8 @@
 //! Runs every check on the repository itself.
 
 use shardloom_tidy::{
-    Tree, code_map, cycles, files, layers, links, machine_traces, node_layers, python_modules, rules, width,
+    Tree, code_map, cycles, files, layers, links, machine_traces, node_layers, python_modules, rules,
+    versions, width,
 };
 
 #[track_caller]
@@ -78,4 +79,9 @@ fn cited_rules_exist() {
 #[test]
 fn python_packages_share_no_module() {
     assert_clean(python_modules::collisions);
+}
+
+#[test]
+fn packages_have_the_version_of_the_binary() {
+    assert_clean(versions::mismatches);
 }
