@@ -138,10 +138,10 @@ fn denied_caller_leaves_nothing_behind() {
         ensure!(cluster.cli(&["messages", "w", "--dead-letters"])?.trim() == "no messages");
         ensure!(cluster.call(0, "w", "k", "memory", b"")?.text() == "1 resident=true");
         let metrics = cluster.admin(0, "GET", "/metrics").send()?.text();
-        ensure!(
-            metrics.contains("outcome=\"forbidden\"") && !metrics.contains("outcome=\"failed\""),
-            "{metrics}"
-        );
+        let has_calls = |outcome: &str| {
+            metrics.contains(&format!("shardloom_call_seconds_count{{workload=\"w\",outcome=\"{outcome}\"}}"))
+        };
+        ensure!(has_calls("forbidden") && !has_calls("failed"), "{metrics}");
         Ok(())
     });
 }
