@@ -257,8 +257,9 @@ export class Client {
       refusals = !isDirect && wasRefused ? refusals + 1 : 0;
       const left = retryDeadline - performance.now();
       let wait = Math.random() * Math.min(BACKOFF_MS * 2 ** tries, BACKOFF_MS_MAX, Math.max(left, 0));
-      // What the node asks for is heeded if there is time for it.
-      if (waitMin < left) wait = Math.max(wait, waitMin);
+      // Honour `retry-after` if there is time. That of a proxy does not apply to the untried URLs.
+      const isBypassed = error.code === "bad-answer" && error.status !== 429 && tries < this.#nodes.length;
+      if (waitMin < left && !isBypassed) wait = Math.max(wait, waitMin);
       // Another node may take the call at once; only after a whole round there is something to wait for.
       if (refusals > 0 && refusals < this.#nodes.length) wait = 0;
       if (isDirect && (wasRefused || error.status === undefined)) wait = 0;
@@ -275,6 +276,7 @@ async function exchange(url, request, { deadline, hasTimeout, hung, pin }) {
   const { origin } = new URL(url);
   let response;
   let content;
+  let mismatch;
   // `AbortSignal.any` would leak with a long-lived signal, and lets Node.js collect a timeout signal before it fires.
   const stop = new AbortController();
   const abort = ({ target }) => stop.abort(target.reason);
@@ -284,7 +286,7 @@ async function exchange(url, request, { deadline, hasTimeout, hung, pin }) {
   try {
     request.signal?.throwIfAborted();
     response = await fetch(url, { ...request, signal: stop.signal, redirect: "manual" });
-    pin.observe(origin, response);
+    mismatch = pin.observe(origin, response);
     content = new Uint8Array(await response.arrayBuffer());
   } catch (error) {
     return { error: response ? fromBodyError(origin, error) : fromNetworkError(origin, error, false), waitMin: 0 };
@@ -292,6 +294,7 @@ async function exchange(url, request, { deadline, hasTimeout, hung, pin }) {
     clearTimeout(timer);
     for (const signal of signals) signal.removeEventListener("abort", abort);
   }
+  if (mismatch) return { error: mismatch, waitMin: 0 };
   if (isReply(response, content, pin.id !== undefined)) return { reply: { body: content, headers: response.headers } };
   return { error: fromResponse(origin, response, content), waitMin: retryAfter(response.headers) };
 }

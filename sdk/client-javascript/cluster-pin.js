@@ -1,8 +1,8 @@
 // Keeps a client in one cluster, even if one of its URLs belongs to another.
 
 export const CLUSTER_HEADER = "shardloom-cluster";
-/** The statuses of a WebSocket handshake and of a reply. */
-const SUCCESS = [101, 200];
+/** The statuses of a WebSocket handshake, a reply and a refusal. A client stays with the URL that sent them. */
+const FINAL = [101, 200, 400, 404, 409, 422];
 
 export class ClusterPin {
   /** @type {string | undefined} The ID that requests carry, once it is known. */
@@ -22,7 +22,7 @@ export class ClusterPin {
     if (id !== undefined && !(typeof id === "string" && /^[!-~]+$/.test(id))) {
       throw new TypeError("cluster must be the ID that `shardloom status` shows");
     }
-    this.id = id;
+    this.id = id?.toLowerCase();
     this.#isFixed = id !== undefined;
     this.#nodeCount = nodeCount;
   }
@@ -33,15 +33,28 @@ export class ClusterPin {
   }
 
   /**
-   * Records the cluster ID of a response.
+   * Records the cluster ID of a response. Returns a failure if another cluster has accepted the request.
    * @param {string} origin
    * @param {{ status: number, headers: Headers }} response
+   * @returns {import("./errors.js").Failure | undefined}
    */
   observe(origin, { status, headers }) {
     const reported = headers.get(CLUSTER_HEADER);
-    if (!reported) return;
+    if (!reported) return undefined;
+    this.#record(origin, status, reported);
+    if (this.id === reported || !FINAL.includes(status)) return undefined;
+    const detail = `${origin}: cluster ${reported} accepted a request for cluster ${this.id}; check the URL, and that proxies forward ${CLUSTER_HEADER}`;
+    return { code: "wrong-cluster", detail, executed: "unknown", retryable: false };
+  }
+
+  /**
+   * @param {string} origin
+   * @param {number} status
+   * @param {string} reported
+   */
+  #record(origin, status, reported) {
     this.#reports.set(origin, reported);
-    if (SUCCESS.includes(status)) this.id ??= reported;
+    if (FINAL.includes(status)) this.id ??= reported;
     if (this.id === undefined || this.id === reported) return;
     const votes = [...this.#reports.values()].filter((id) => id === reported).length;
     if (!this.#isFixed && votes * 2 > this.#nodeCount) {

@@ -179,7 +179,7 @@ export function fromResponse(origin, { status, headers }, body) {
     if (["no", "rolled-back", "unknown"].includes(executed) && typeof retryable === "boolean" && code) {
       const failure = { code, detail: detail ?? title ?? "", executed, retryable, status, epoch: epoch || undefined };
       // A wrong URL can cause these errors, so they name it.
-      if (code === "wrong-cluster" || code === "unauthenticated") failure.detail = `${origin}: ${failure.detail}`;
+      if (["wrong-cluster", "unauthenticated", "unknown-workload"].includes(code)) failure.detail = `${origin}: ${failure.detail}`;
       // Another URL may belong to the right cluster.
       if (code === "wrong-cluster") failure.retryable = true;
       return failure;

@@ -132,19 +132,20 @@ export class SocketConnection {
   #watchHandshake(ws, origin, pin) {
     ws.on("upgrade", (response) => {
       this.#tcp = response.socket;
-      pin.observe(origin, headOf(response));
+      const mismatch = pin.observe(origin, headOf(response));
+      if (mismatch) this.abort("", { failure: mismatch });
     });
     ws.on("error", (error) => {
       if (this.openedAt === undefined) this.abort("", { failure: fromNetworkError(origin, error, false) });
     });
     ws.on("unexpected-response", (_, /** @type {import("node:http").IncomingMessage} */ response) => {
       const head = headOf(response);
-      pin.observe(origin, head);
+      const mismatch = pin.observe(origin, head);
       /** @type {Buffer[]} */
       const chunks = [];
       let length = 0;
       const finish = () => {
-        this.abort("", rejection(origin, head, Buffer.concat(chunks)));
+        this.abort("", mismatch ? { failure: mismatch } : rejection(origin, head, Buffer.concat(chunks)));
       };
       response.on("error", finish).on("close", finish);
       response.on("data", (chunk) => {

@@ -393,8 +393,9 @@ class Client:
                 refusals = refusals + 1 if was_refused else 0
             left = retry_deadline - time.monotonic()
             wait = random.uniform(0, min(BACKOFF_S * 2**tries, BACKOFF_S_MAX, max(left, 0)))
-            # What the node asks for is heeded if there is time for it.
-            wait = max(wait, wait_min) if wait_min < left else wait
+            # Honour `retry-after` if there is time. That of a proxy does not apply to the untried URLs.
+            is_bypassed = error.code == "bad-answer" and error.status != 429 and tries < len(self._nodes)
+            wait = max(wait, wait_min) if wait_min < left and not is_bypassed else wait
             # Another node may take the call at once; only after a whole round there is something to wait for.
             if 0 < refusals < len(self._nodes) or (is_direct and (was_refused or error.status is None)):
                 wait = 0.0
@@ -515,7 +516,7 @@ class _Node:
             with self._watch(connection.sock, has_timeout, fail_fast):
                 connection.request(request.verb, request.target, request.body, headers)
                 response = connection.getresponse()
-                received = self._observe(response)
+                received, mismatch = self._observe(response)
                 content = response.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
@@ -524,15 +525,16 @@ class _Node:
             connection.close()
         else:
             self._idle.get().append(connection)
+        if mismatch:
+            return mismatch, 0.0
         if is_reply(response.status, received, content, is_pinned=self._pin.id is not None):
             return Reply(content, received, tries)
         return from_response(self.url, response.status, received, content), retry_after(received)
 
-    def _observe(self, response: http.client.HTTPResponse) -> dict[str, str]:
-        """Records the response's cluster, and returns its headers."""
+    def _observe(self, response: http.client.HTTPResponse) -> tuple[dict[str, str], CallError | None]:
+        """Records the response's cluster. Returns its headers, and an error if that is the wrong cluster."""
         received = {name.lower(): value for name, value in response.getheaders()}
-        self._pin.observe(self.origin, response.status, received)
-        return received
+        return received, self._pin.observe(self.origin, response.status, received)
 
     def _watch(self, call: socket.socket, has_timeout: bool, fail_fast: bool) -> contextlib.AbstractContextManager[None]:
         if fail_fast:
@@ -548,7 +550,9 @@ class _Node:
             stop.watch(connection.sock)
             connection.request(request.verb, request.target, headers=with_cluster(request.headers, self._pin.id))
             with connection.getresponse() as response:
-                received = self._observe(response)
+                received, mismatch = self._observe(response)
+                if mismatch:
+                    raise TemporaryError(for_query(mismatch, tries))
                 if response.status != 200:
                     raise rejection(self.url, response.status, received, _refusal(response), tries)
                 if media_type(received) != "text/event-stream":

@@ -5,12 +5,13 @@ import re
 import threading
 from collections.abc import Mapping
 
+from shardloom_errors import CallError
 from shardloom_process import ProcessLocal
 from shardloom_sendable import with_header
 
 _HEADER = "shardloom-cluster"
-#: The statuses of a WebSocket handshake and of a reply.
-_SUCCESS = (101, 200)
+#: The statuses of a WebSocket handshake, a reply and a refusal. A client stays with the URL that sent them.
+_FINAL = (101, 200, 400, 404, 409, 422)
 _LOG = logging.getLogger("shardloom_client")
 
 
@@ -21,7 +22,7 @@ class ClusterPin:
         if cluster is not None and not (isinstance(cluster, str) and re.fullmatch("[!-~]+", cluster)):
             raise ValueError("cluster must be the ID that `shardloom status` shows")
         #: The ID that requests carry, once it is known.
-        self.id = cluster
+        self.id = cluster.lower() if cluster else None
         self._is_fixed = cluster is not None
         self._node_count = node_count
         #: The ID that each origin reported last.
@@ -32,17 +33,26 @@ class ClusterPin:
     def report_of(self, origin: str) -> str | None:
         return self._reports.get(origin)
 
-    def observe(self, origin: str, status: int, headers: Mapping[str, str]) -> None:
-        """Records the cluster ID of a response."""
-        if reported := headers.get(_HEADER):
-            with self._lock.get():
-                warning = self._record(origin, status, reported)
-            if warning:
-                _LOG.warning("shardloom: %s", warning)
+    def observe(self, origin: str, status: int, headers: Mapping[str, str]) -> CallError | None:
+        """Records the cluster ID of a response. Returns an error if another cluster has run the request."""
+        if not (reported := headers.get(_HEADER)):
+            return None
+        with self._lock.get():
+            warning = self._record(origin, status, reported)
+            expected = self.id
+        if warning:
+            _LOG.warning("shardloom: %s", warning)
+        if expected == reported or status not in _FINAL:
+            return None
+        detail = (
+            f"{origin}: cluster {reported} accepted a request for cluster {expected}; "
+            f"check the URL, and that proxies forward {_HEADER}"
+        )
+        return CallError("wrong-cluster", detail, executed="unknown")
 
     def _record(self, origin: str, status: int, reported: str) -> str | None:
         self._reports[origin] = reported
-        if self.id is None and status in _SUCCESS:
+        if self.id is None and status in _FINAL:
             self.id = reported
         if self.id in (None, reported):
             return None

@@ -16,6 +16,8 @@ EXCERPT_BYTES_MAX = 200
 
 _IN_FLIGHT = "the deadline passed while the call was in flight, and it may still commit"
 _REPLY_DISCARDED = ("executed, but its reply is lost", "executed, but its reply is no longer stored")
+#: A wrong URL can cause these errors, so they name it.
+_CODES_WITH_URL = ("wrong-cluster", "unauthenticated", "unknown-workload")
 
 
 class CallError(Exception):
@@ -159,8 +161,7 @@ def from_response(url: str, status: int, headers: Mapping[str, str], body: bytes
                 code, detail = str(problem["code"]), str(problem.get("detail", problem.get("title", "")))
                 return CallError(
                     code,
-                    # A wrong URL can cause these errors, so they name it.
-                    f"{url}: {detail}" if code in ("wrong-cluster", "unauthenticated") else detail,
+                    f"{url}: {detail}" if code in _CODES_WITH_URL else detail,
                     executed=executed,
                     status=status,
                     # Another URL may belong to the right cluster.

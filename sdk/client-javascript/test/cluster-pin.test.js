@@ -11,7 +11,7 @@ import { cleanups, events, problem, respond, serve, test } from "./servers.js";
 const from = (id, step) => ({ ...step, headers: { "shardloom-cluster": id } });
 const ok = (id) => from(id, respond(200, "text/plain", id));
 // A node sends 421. Some versions of `fetch` repeat the request after that status, which would skip a script's step.
-const wrong = (id) => from(id, problem(400, "wrong-cluster"));
+const wrong = (id) => from(id, problem(412, "wrong-cluster"));
 const sentIds = ({ requests }) => requests.map(({ headers }) => headers["shardloom-cluster"]);
 const mockWarn = (context) => context.mock.method(console, "warn", () => {}).mock;
 const STATE = events("event: state\nid: 1\ndata: s\n\n");
@@ -40,7 +40,7 @@ test("the URLs of other services are left", async () => {
 test("the majority's ID is adopted unless the ID is fixed", async (context) => {
   mockWarn(context);
   for (const [cluster, expected] of [[undefined, [undefined, "a", "b"]], ["a", ["a", "a", "a"]]]) {
-    const first = await serve(ok("a"), wrong("b"), ok("b"));
+    const first = await serve(ok("a"), wrong("b"), ok(expected[2]));
     const client = new Client([first.url, (await serve(wrong("b"))).url], { cluster });
     await client.call("w", "k");
     await client.call("w", "k");
@@ -67,6 +67,43 @@ test("feeds and sockets skip another cluster", async (context) => {
     await updates.close();
     assert.deepEqual([other, own].flatMap(sentIds), ["a", "a"]);
   }
+});
+
+test("a reply or refusal of another cluster is discarded", async (context) => {
+  mockWarn(context);
+  for (const step of [ok("b"), ...[400, 404, 409, 422].map((status) => from("b", problem(status, "failed")))]) {
+    const urls = [(await serve(step)).url, (await serve(ok("a"))).url];
+    const client = () => new Client(urls, { cluster: "A" });
+    await assert.rejects(client().call("w", "k"), { name: "InDoubt", code: "wrong-cluster" });
+    assert.equal((await client().call("w", "k", "", "", { idempotencyKey: "i" })).text(), "a");
+    assert.equal((await client().ask("w", "k")).text(), "a");
+  }
+});
+
+test("feeds and sockets leave another cluster that accepted them", async (context) => {
+  mockWarn(context);
+  const accept = (id) => Object.assign(() => {}, from(id, {}));
+  for (const [open, step] of [["follow", (id) => from(id, STATE)], ["connect", accept]]) {
+    const [other, own] = [await serve(step("b")), await serve(step("a"))];
+    const updates = new Client([other.url, own.url], { cluster: "a", WebSocket })[open]("w", "k");
+    await updates.next();
+    await updates.close();
+    assert.equal(own.requests.length, 1);
+  }
+});
+
+test("a refusal sets the ID", async () => {
+  const server = await serve(from("a", problem(404, "unknown-workload")), ok("a"));
+  const client = new Client(server.url);
+  await assert.rejects(client.call("w", "k"), ({ detail }) => detail.includes(server.url));
+  await client.call("w", "k");
+  assert.deepEqual(sentIds(server), [undefined, "a"]);
+});
+
+test("a proxy's retry-after does not delay the other URLs", async () => {
+  const proxy = await serve({ ...respond(503, "text/plain", ""), headers: { "retry-after": "90" } });
+  const client = new Client([proxy.url, (await serve(ok("a"))).url]);
+  assert.equal((await client.ask("w", "k", "", { timeout: 100_000 })).tries, 2);
 });
 
 test("a page omits the ID where a workload handles CORS", async () => {

@@ -29,6 +29,7 @@ export async function serve(...script) {
   const connections = new Set();
   const sockets = new WebSocketServer({ noServer: true });
   let handshakeStep;
+  sockets.on("headers", (lines) => lines.push(...Object.entries(handshakeStep.headers ?? {}).map((field) => field.join(": "))));
   const nextStep = ({ url, headers }) => {
     const token = /(?:Bearer |shardloom\.bearer\.)(\S+)/.exec(headers.authorization ?? headers["sec-websocket-protocol"]);
     requests.push({ url, headers, token: token?.[1] });

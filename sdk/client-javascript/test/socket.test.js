@@ -96,7 +96,7 @@ for (const [name, WebSocket] of [["ws", Ws], ["standard", undefined]]) {
       [504, "guest-timeout", "GuestFault"],
     ]) {
       const socket = connect([await serve(problem(status, code), greet)]);
-      await assert.rejects(socket.send("waiting"), { name, code, status, detail: "why" });
+      await assert.rejects(socket.send("waiting"), { name, code, status, detail: /why$/ });
       await assert.rejects(socket.next(), { name, code });
     }
   });

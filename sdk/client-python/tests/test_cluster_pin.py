@@ -42,7 +42,7 @@ class ClusterPinning(ServerTestCase):
 
     def test_majority_is_adopted_unless_the_id_is_fixed(self):
         for cluster, expected in [(None, [None, "a", "b"]), ("a", ["a", "a", "a"])]:
-            first = self.serve(OK_A, WRONG, OK_B)
+            first = self.serve(OK_A, WRONG, ok(shardloom_cluster=expected[2]))
             client = self.client(first.url, self.serve(WRONG).url, cluster=cluster)
             client.call("w", "k")
             client.call("w", "k")
@@ -65,6 +65,29 @@ class ClusterPinning(ServerTestCase):
             with self.assertRaisesRegex(BadCall, "unknown-workload"):
                 next(open_updates(client, "w", "k"))
             self.assertEqual(sent_ids(server), [None, "a", "b"])
+
+    def test_reply_or_refusal_of_another_cluster_is_discarded(self):
+        refusals = [problem(status, "failed", "no", shardloom_cluster="b") for status in (400, 404, 409, 422)]
+        for step in [OK_B, *refusals]:
+            urls = self.serve(step).url, self.serve(OK_A).url
+            plain, keyed, query = (self.client(*urls, cluster="A") for _ in range(3))
+            self.assertRaisesRegex(InDoubt, "wrong-cluster", plain.call, "w", "k")
+            for reply in keyed.call("w", "k", idempotency_key="i"), query.ask("w", "k"):
+                self.assertEqual(reply.headers["shardloom-cluster"], "a")
+
+    def test_feeds_and_sockets_leave_another_cluster_that_answered(self):
+        for open_updates in [Client.follow, Client.connect]:
+            other, own = self.serve(OK_B), self.serve(problem(404, "unknown-workload", "no"))
+            with self.assertRaisesRegex(BadCall, own.url):
+                next(open_updates(self.client(other.url, own.url, cluster="a"), "w", "k"))
+
+    def test_refusal_sets_the_id(self):
+        own = self.serve(problem(404, "unknown-workload", "no", shardloom_cluster="a"), OVERLOADED, OK_A)
+        other = self.serve(WRONG)
+        client = self.client(own.url, other.url)
+        self.assertRaises(BadCall, client.call, "w", "k")
+        client.call("w", "k")
+        self.assertEqual(sent_ids(other), ["a"])
 
     def test_failover_does_not_write_to_another_real_cluster(self):
         own, other = Cluster(self.resources, [4]), Cluster(self.resources, [5])
