@@ -1,8 +1,13 @@
 // Keeps a client in one cluster, even if one of its URLs belongs to another.
 
+import { hasNodeHeaders, mediaType } from "./errors.js";
+
 export const CLUSTER_HEADER = "shardloom-cluster";
 /** The statuses of a WebSocket handshake, a reply and a refusal. A client stays with the URL that sent them. */
 const FINAL = [101, 200, 400, 404, 409, 422];
+/** The statuses that a proxy sends on behalf of a node. */
+const PROXY_STATUSES = [401, 429, 502, 503, 504];
+const NODE_TYPES = ["application/problem+json", "text/event-stream"];
 
 export class ClusterPin {
   /** @type {string | undefined} The ID that requests carry, once it is known. */
@@ -13,6 +18,8 @@ export class ClusterPin {
   #reports = new Map();
   /** @type {Set<string>} */
   #warned = new Set();
+  /** @type {Set<string>} The origins that did not answer their last subscription as a node. */
+  #otherServers = new Set();
 
   /**
    * @param {number} nodeCount
@@ -48,6 +55,25 @@ export class ClusterPin {
   }
 
   /**
+   * Like `observe`, for a feed or a WebSocket. Returns a failure if the next URL should be tried.
+   * @param {string} origin
+   * @param {{ status: number, headers: Headers }} response
+   * @returns {import("./errors.js").Failure | undefined}
+   */
+  observeSubscription(origin, response) {
+    const { status } = response;
+    if (mayBeNode(response) || (status === 101 && this.id === undefined)) {
+      this.#otherServers.delete(origin);
+      return this.observe(origin, response);
+    }
+    this.#otherServers.add(origin);
+    // An error that most URLs return is probably meant for the application.
+    if (status !== 101 && this.#otherServers.size * 2 > this.#nodeCount) return undefined;
+    const detail = `${origin}: status ${status} without the headers of a node`;
+    return { code: "bad-answer", detail, executed: "no", retryable: true };
+  }
+
+  /**
    * @param {string} origin
    * @param {number} status
    * @param {string} reported
@@ -66,6 +92,14 @@ export class ClusterPin {
       console.warn(`shardloom: skipping ${origin}, which belongs to cluster ${reported} instead of ${this.id}`);
     }
   }
+}
+
+/**
+ * A node's errors and some of its feeds have no `shardloom-*` headers.
+ * @param {{ status: number, headers: Headers }} response
+ */
+function mayBeNode({ status, headers }) {
+  return hasNodeHeaders(headers) || NODE_TYPES.includes(mediaType(headers) ?? "") || PROXY_STATUSES.includes(status);
 }
 
 /**

@@ -116,12 +116,17 @@ export function isUrlFault({ code, status }) {
  */
 export function isReply({ status, headers }, body, isPinned) {
   if (status !== 200) return false;
-  // Listing the headers sorts them, which the usual reply can avoid.
-  if (headers.has("shardloom-node") || [...headers.keys()].some((name) => name.startsWith("shardloom-"))) return true;
+  if (hasNodeHeaders(headers)) return true;
   if (isPinned) return false;
   if (mediaType(headers)?.toLowerCase() !== "text/html") return true;
   // The type is not enough: a mock in Express or Flask gives it to any text.
   return !DECODER.decode(body.subarray(0, EXCERPT_BYTES_MAX)).trimStart().startsWith("<");
+}
+
+/** @param {Headers} headers */
+export function hasNodeHeaders(headers) {
+  // Listing the headers sorts them, which the usual reply can avoid.
+  return headers.has("shardloom-node") || [...headers.keys()].some((name) => name.startsWith("shardloom-"));
 }
 
 /** Lets `fromNetworkError` recognize a failed TLS handshake in Node.js. The same codes can occur after a request was sent. */

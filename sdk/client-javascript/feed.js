@@ -88,7 +88,7 @@ export class Feed {
     let openedAt;
     try {
       const response = await connection.open(url, withCluster(headers, url, this.#pin.id));
-      const mismatch = this.#pin.observe(origin, response);
+      const mismatch = this.#pin.observeSubscription(origin, response);
       if (mismatch) return { failure: mismatch };
       if (response.status !== 200) return rejection(origin, response, await connection.rest(REJECTION_BYTES_MAX));
       if (mediaType(response.headers) !== "text/event-stream") throw new NoFeed("the response is not an event stream");

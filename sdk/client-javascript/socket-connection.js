@@ -132,7 +132,7 @@ export class SocketConnection {
   #watchHandshake(ws, origin, pin) {
     ws.on("upgrade", (response) => {
       this.#tcp = response.socket;
-      const mismatch = pin.observe(origin, headOf(response));
+      const mismatch = pin.observeSubscription(origin, headOf(response));
       if (mismatch) this.abort("", { failure: mismatch });
     });
     ws.on("error", (error) => {
@@ -140,7 +140,7 @@ export class SocketConnection {
     });
     ws.on("unexpected-response", (_, /** @type {import("node:http").IncomingMessage} */ response) => {
       const head = headOf(response);
-      const mismatch = pin.observe(origin, head);
+      const mismatch = pin.observeSubscription(origin, head);
       /** @type {Buffer[]} */
       const chunks = [];
       let length = 0;
@@ -175,7 +175,9 @@ export class SocketConnection {
 /** @param {import("node:http").IncomingMessage} response */
 function headOf(response) {
   const headers = new Headers();
-  for (const name of ["content-type", "retry-after", CLUSTER_HEADER]) headers.set(name, String(response.headers[name] ?? ""));
+  for (const name of ["content-type", "retry-after", "shardloom-node", CLUSTER_HEADER]) {
+    if (name in response.headers) headers.set(name, String(response.headers[name]));
+  }
   return { status: response.statusCode ?? 0, headers };
 }
 
@@ -185,15 +187,18 @@ function headOf(response) {
  */
 function createSocket(constructor, { url, token, headers, pin }) {
   const address = url.replace(/^http/, "ws");
+  const pinned = withCluster(headers, url, pin.id);
   if (isWs(constructor)) {
-    const options = { headers: Object.fromEntries(withToken(withCluster(headers, url, pin.id), token)), perMessageDeflate: false };
+    const options = { headers: Object.fromEntries(withToken(pinned, token)), perMessageDeflate: false };
     return new constructor(address, [], options);
   }
-  if (token === undefined) return new constructor(address);
-  if (/[()<>@,;:\\"/[\]?={}]/.test(token)) {
+  if (token !== undefined && /[()<>@,;:\\"/[\]?={}]/.test(token)) {
     throw new TypeError("the token contains a character that is not allowed in a WebSocket subprotocol");
   }
-  return new constructor(address, ["shardloom", `shardloom.bearer.${token}`]);
+  const protocols = [];
+  if (pinned.has(CLUSTER_HEADER)) protocols.push(`shardloom.cluster.${pin.id}`);
+  if (token !== undefined) protocols.push(`shardloom.bearer.${token}`);
+  return protocols.length > 0 ? new constructor(address, ["shardloom", ...protocols]) : new constructor(address);
 }
 
 /**
@@ -203,16 +208,19 @@ function createSocket(constructor, { url, token, headers, pin }) {
  * @param {AbortSignal} stopped
  * @returns {Promise<Outcome | undefined>} Undefined if the request succeeded or got no readable response.
  */
-export async function diagnoseHandshake({ url, token, silence }, stopped) {
-  const headers = withToken(new Headers({ accept: "text/event-stream" }), token);
+export async function diagnoseHandshake({ url, token, silence, pin }, stopped) {
+  const { origin } = new URL(url);
+  const headers = withCluster(withToken(new Headers({ accept: "text/event-stream" }), token), url, pin.id);
   // A handshake includes cookies. `fetch` fails with them if the workload allows all origins.
   for (const credentials of ["include", "omit"]) {
     if (stopped.aborted) break;
     const connection = new Connection(stopped, silence);
     try {
       const response = await connection.open(url, headers, credentials);
+      const mismatch = pin.observeSubscription(origin, response);
+      if (mismatch) return { failure: mismatch };
       if (response.status < 400) break;
-      return rejection(new URL(url).origin, response, await connection.rest(REJECTION_BYTES_MAX));
+      return rejection(origin, response, await connection.rest(REJECTION_BYTES_MAX));
     } catch {
       continue;
     } finally {

@@ -516,7 +516,8 @@ class _Node:
             with self._watch(connection.sock, has_timeout, fail_fast):
                 connection.request(request.verb, request.target, request.body, headers)
                 response = connection.getresponse()
-                received, mismatch = self._observe(response)
+                received = _headers_of(response)
+                mismatch = self._pin.observe(self.origin, response.status, received)
                 content = response.read()
         except (OSError, http.client.HTTPException) as error:
             connection.close()
@@ -530,11 +531,6 @@ class _Node:
         if is_reply(response.status, received, content, is_pinned=self._pin.id is not None):
             return Reply(content, received, tries)
         return from_response(self.url, response.status, received, content), retry_after(received)
-
-    def _observe(self, response: http.client.HTTPResponse) -> tuple[dict[str, str], CallError | None]:
-        """Records the response's cluster. Returns its headers, and an error if that is the wrong cluster."""
-        received = {name.lower(): value for name, value in response.getheaders()}
-        return received, self._pin.observe(self.origin, response.status, received)
 
     def _watch(self, call: socket.socket, has_timeout: bool, fail_fast: bool) -> contextlib.AbstractContextManager[None]:
         if fail_fast:
@@ -550,9 +546,8 @@ class _Node:
             stop.watch(connection.sock)
             connection.request(request.verb, request.target, headers=with_cluster(request.headers, self._pin.id))
             with connection.getresponse() as response:
-                received, mismatch = self._observe(response)
-                if mismatch:
-                    raise TemporaryError(for_query(mismatch, tries))
+                received = _headers_of(response)
+                self._pin.observe_subscription(self.origin, response.status, received, tries)
                 if response.status != 200:
                     raise rejection(self.url, response.status, received, _refusal(response), tries)
                 if media_type(received) != "text/event-stream":
@@ -595,6 +590,10 @@ class _Node:
         idle = self._idle.get()
         while idle:
             idle.pop().close()
+
+
+def _headers_of(response: http.client.HTTPResponse) -> dict[str, str]:
+    return {name.lower(): value for name, value in response.getheaders()}
 
 
 def _is_open(idle: http.client.HTTPConnection) -> bool:

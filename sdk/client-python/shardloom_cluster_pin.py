@@ -5,13 +5,17 @@ import re
 import threading
 from collections.abc import Mapping
 
-from shardloom_errors import CallError
+from shardloom_errors import CallError, Unavailable, for_query, has_node_headers, media_type
 from shardloom_process import ProcessLocal
+from shardloom_reconnect import TemporaryError
 from shardloom_sendable import with_header
 
 _HEADER = "shardloom-cluster"
 #: The statuses of a WebSocket handshake, a reply and a refusal. A client stays with the URL that sent them.
 _FINAL = (101, 200, 400, 404, 409, 422)
+#: The statuses that a proxy sends on behalf of a node.
+_PROXY_STATUSES = (401, 429, 502, 503, 504)
+_NODE_TYPES = ("application/problem+json", "text/event-stream")
 _LOG = logging.getLogger("shardloom_client")
 
 
@@ -28,6 +32,8 @@ class ClusterPin:
         #: The ID that each origin reported last.
         self._reports: dict[str, str] = {}
         self._warned: set[str] = set()
+        #: The origins that did not answer their last subscription as a node.
+        self._other_servers: set[str] = set()
         self._lock = ProcessLocal(threading.Lock)
 
     def report_of(self, origin: str) -> str | None:
@@ -50,6 +56,20 @@ class ClusterPin:
         )
         return CallError("wrong-cluster", detail, executed="unknown")
 
+    def observe_subscription(self, origin: str, status: int, headers: Mapping[str, str], tries: int) -> None:
+        """Like `observe`, for a feed or a WebSocket. Raises a TemporaryError to try the next URL."""
+        if _may_be_node(status, headers) or (status == 101 and self.id is None):
+            self._other_servers.discard(origin)
+            if mismatch := self.observe(origin, status, headers):
+                raise TemporaryError(for_query(mismatch, tries))
+            return
+        self._other_servers.add(origin)
+        # An error that most URLs return is probably meant for the application.
+        if status == 101 or len(self._other_servers) * 2 <= self._node_count:
+            detail = f"{origin}: status {status} without the headers of a node"
+            error = Unavailable("bad-answer", detail, executed="no", retryable=True, tries=tries)
+            raise TemporaryError(error)
+
     def _record(self, origin: str, status: int, reported: str) -> str | None:
         self._reports[origin] = reported
         if self.id is None and status in _FINAL:
@@ -66,6 +86,11 @@ class ClusterPin:
             return None
         self._warned.add(origin)
         return f"skipping {origin}, which belongs to cluster {reported} instead of {self.id}"
+
+
+def _may_be_node(status: int, headers: Mapping[str, str]) -> bool:
+    """A node's errors and some of its feeds have no `shardloom-*` headers."""
+    return has_node_headers(headers) or media_type(headers) in _NODE_TYPES or status in _PROXY_STATUSES
 
 
 def with_cluster(headers: Mapping[str, str], cluster: str | None) -> Mapping[str, str]:

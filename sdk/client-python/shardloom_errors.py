@@ -147,8 +147,11 @@ def is_reply(status: int, headers: Mapping[str, str], body: bytes, *, is_pinned:
     start = body[:EXCERPT_BYTES_MAX].removeprefix(codecs.BOM_UTF8).lstrip()
     # The type is not enough: a mock in Flask or Express gives it to any text.
     is_html = start.startswith(b"<") and media_type(headers).lower() == "text/html"
-    is_from_node = any(name.startswith("shardloom-") for name in headers)
-    return status == 200 and (is_from_node or not (is_pinned or is_html))
+    return status == 200 and (has_node_headers(headers) or not (is_pinned or is_html))
+
+
+def has_node_headers(headers: Mapping[str, str]) -> bool:
+    return any(name.startswith("shardloom-") for name in headers)
 
 
 def from_response(url: str, status: int, headers: Mapping[str, str], body: bytes) -> CallError:

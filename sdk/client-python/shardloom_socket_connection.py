@@ -13,7 +13,7 @@ import time
 from collections.abc import Callable, Mapping
 
 from shardloom_cluster_pin import ClusterPin, with_cluster
-from shardloom_errors import Unavailable, for_query
+from shardloom_errors import Unavailable
 from shardloom_reconnect import TemporaryError, rejection
 from shardloom_socket_state import SocketState, SocketUpdate
 from websockets.asyncio.client import ClientConnection, connect
@@ -68,17 +68,19 @@ async def handshake(
     except InvalidStatus as error:
         response = error.response
         received = _headers_of(response)
-        if mismatch := pin.observe(origin, response.status_code, received):
-            raise TemporaryError(for_query(mismatch, tries)) from None
+        pin.observe_subscription(origin, response.status_code, received, tries)
         raise rejection(origin, response.status_code, received, bytes(response.body), tries) from None
     except (OSError, WebSocketException) as error:
         detail = f"{origin}: {str(error) or type(error).__name__}"
         cause = Unavailable("no-answer", detail, executed="no", retryable=True, tries=tries)
         raise TemporaryError(cause) from None
     assert isinstance(connection, _Connection) and connection.response
-    if mismatch := pin.observe(origin, connection.response.status_code, _headers_of(connection.response)):
+    response = connection.response
+    try:
+        pin.observe_subscription(origin, response.status_code, _headers_of(response), tries)
+    except TemporaryError:
         connection.transport.abort()
-        raise TemporaryError(for_query(mismatch, tries))
+        raise
     return connection
 
 

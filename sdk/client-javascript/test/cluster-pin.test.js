@@ -12,6 +12,7 @@ const from = (id, step) => ({ ...step, headers: { "shardloom-cluster": id } });
 const ok = (id) => from(id, respond(200, "text/plain", id));
 // A node sends 421. Some versions of `fetch` repeat the request after that status, which would skip a script's step.
 const wrong = (id) => from(id, problem(412, "wrong-cluster"));
+const accept = (id) => Object.assign(() => {}, from(id, {}));
 const sentIds = ({ requests }) => requests.map(({ headers }) => headers["shardloom-cluster"]);
 const mockWarn = (context) => context.mock.method(console, "warn", () => {}).mock;
 const STATE = events("event: state\nid: 1\ndata: s\n\n");
@@ -60,7 +61,7 @@ test("a call in doubt keeps its cluster", async (context) => {
 
 test("feeds and sockets skip another cluster", async (context) => {
   mockWarn(context);
-  for (const [open, step] of [["follow", STATE], ["connect", () => {}]]) {
+  for (const [open, step] of [["follow", STATE], ["connect", accept("a")]]) {
     const [other, own] = [await serve(wrong("b")), await serve(step)];
     const updates = new Client([other.url, own.url], { cluster: "a", WebSocket })[open]("w", "k");
     await updates.next();
@@ -82,13 +83,28 @@ test("a reply or refusal of another cluster is discarded", async (context) => {
 
 test("feeds and sockets leave another cluster that accepted them", async (context) => {
   mockWarn(context);
-  const accept = (id) => Object.assign(() => {}, from(id, {}));
   for (const [open, step] of [["follow", (id) => from(id, STATE)], ["connect", accept]]) {
     const [other, own] = [await serve(step("b")), await serve(step("a"))];
     const updates = new Client([other.url, own.url], { cluster: "a", WebSocket })[open]("w", "k");
     await updates.next();
     await updates.close();
     assert.equal(own.requests.length, 1);
+  }
+});
+
+test("feeds and sockets skip a minority of other servers", async () => {
+  const pages = [200, 302, 403, 404, 500].map((status) => respond(status, "text/html", "<p>"));
+  const acceptWithoutHeaders = () => {};
+  for (const [open, step, others] of [["follow", STATE, pages], ["connect", accept("a"), [...pages, acceptWithoutHeaders]]]) {
+    const subscribe = (...servers) => new Client(servers.map(({ url }) => url), { cluster: "a", WebSocket })[open]("w", "k");
+    for (const other of others) {
+      const own = await serve(step);
+      const updates = subscribe(await serve(other), own);
+      await updates.next();
+      await updates.close();
+      assert.equal(own.requests.length, 1);
+    }
+    await assert.rejects(subscribe(await serve(pages[3]), await serve(pages[3])).next(), { code: "bad-answer" });
   }
 });
 
@@ -128,6 +144,14 @@ test("a failover does not write to another real cluster", async (context) => {
   const [own, other] = [nodes.url(0), nodes.url(1)];
   const { cluster_id: cluster } = await nodes.ask("GET", "/v1/status");
   assert.equal((await new Client([other, own], { cluster }).call("words", "k", "add")).tries, 2);
+
+  await nodes.command("deploy", guest("live"), "--name", "live", "--state-scope", "object");
+  const connect = (urls, id, onBreak) => new Client(urls, { cluster: id }).connect("live", "k", "talk", { onBreak });
+  const socket = connect([other, own], cluster);
+  assert.equal((await socket.next()).value.kind, "open");
+  await socket.close();
+  const mistyped = connect([own], cluster.slice(1), assert.fail);
+  await assert.rejects(mistyped.next(), { code: "wrong-cluster" });
 
   const client = new Client([own, other], { triesMax: 2 });
   await client.call("words", "k", "add");

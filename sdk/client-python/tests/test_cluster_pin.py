@@ -3,7 +3,7 @@
 from contextlib import ExitStack
 
 from cluster import GUESTS, Cluster
-from shardloom_client import BadCall, Client, InDoubt, Unavailable
+from shardloom_client import BadCall, CallError, Client, InDoubt, Unavailable
 from test_client import OVERLOADED, OWNER_LOST, ok, problem
 from test_failover import ServerTestCase
 
@@ -80,6 +80,14 @@ class ClusterPinning(ServerTestCase):
             other, own = self.serve(OK_B), self.serve(problem(404, "unknown-workload", "no"))
             with self.assertRaisesRegex(BadCall, own.url):
                 next(open_updates(self.client(other.url, own.url, cluster="a"), "w", "k"))
+
+    def test_feeds_and_sockets_skip_a_minority_of_other_servers(self):
+        for open_updates in [Client.follow, Client.connect]:
+            stale = [self.serve(ok()).url for _ in range(2)]
+            nodes = self.serve(WRONG).url, self.serve(problem(404, "unknown-workload", "no")).url
+            for urls, code in [((stale[0], *nodes), "unknown-workload"), (stale, "bad-answer")]:
+                with self.assertRaisesRegex(CallError, code):
+                    next(open_updates(self.client(*urls, cluster="a"), "w", "k"))
 
     def test_refusal_sets_the_id(self):
         own = self.serve(problem(404, "unknown-workload", "no", shardloom_cluster="a"), OVERLOADED, OK_A)

@@ -196,7 +196,7 @@ pub fn replay(status: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
             let message = "this idempotency key was used with a different `authorization` or `cookie`, and the \
                  reply belongs to that caller. If that was you with older credentials, the call was executed: \
                  read its result instead of resending it. Keys of 32 or more characters, such as UUIDs, stay \
-                 valid when credentials are renewed";
+                 valid when credentials are renewed, unless the caller's identity changes";
             // The node cannot tell another caller from the same caller with new credentials.
             let problem = Problem::new(Code::KeyReused, message).executed(Executed::Unknown);
             Some(CallOutcome::Failed(problem.with_epoch(epoch)))

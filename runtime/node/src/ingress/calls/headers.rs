@@ -26,6 +26,8 @@ const OWN_PREFIX: &str = "shardloom-";
 /// The caller's timeout, in milliseconds.
 pub const TIMEOUT_MS: &str = "shardloom-timeout-ms";
 const CLUSTER: HeaderName = HeaderName::from_static(CLUSTER_HEADER);
+/// The prefix of a subprotocol that carries the cluster ID. Browsers cannot set headers on a WebSocket.
+const CLUSTER_SUBPROTOCOL_PREFIX: &str = "shardloom.cluster.";
 /// The node that ran the call.
 const NODE: HeaderName = HeaderName::from_static("shardloom-node");
 /// That node's HTTP address. A client can send later calls for the same key there directly.
@@ -167,8 +169,12 @@ pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &Vie
 
 /// Returns the error response if a request is meant for another cluster.
 pub fn reject_other_cluster(headers: &HeaderMap, cluster: ClusterId) -> Option<Response> {
-    let parse = |value: &HeaderValue| value.to_str().ok()?.parse::<ClusterId>().ok();
-    let expected = headers.get_all(CLUSTER).iter().find(|value| parse(value) != Some(cluster))?;
+    let values =
+        |name: HeaderName| headers.get_all(name).into_iter().map(|value| value.to_str().unwrap_or_default());
+    let offered = values(header::SEC_WEBSOCKET_PROTOCOL)
+        .flat_map(|line| line.split(','))
+        .filter_map(|protocol| protocol.trim().strip_prefix(CLUSTER_SUBPROTOCOL_PREFIX));
+    let expected = values(CLUSTER).chain(offered).find(|id| id.parse::<ClusterId>().ok() != Some(cluster))?;
     let detail = format!("this node belongs to cluster {cluster}, not {expected:?}: check its address");
     Some(([(CLUSTER, cluster.to_string())], Problem::new(Code::WrongCluster, detail)).into_response())
 }
