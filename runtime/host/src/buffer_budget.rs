@@ -3,11 +3,16 @@
 //!
 //! A call reports its size on each tick. While the budget is used up, a growing call waits. One call at a
 //! time may overdraw the budget, so that some call always finishes.
+//!
+//! Under overload, a plain queue would serve each call just before its deadline, and none would finish. A
+//! call that has waited for half of its time therefore gives way to newer calls.
 
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::time::{Instant, timeout, timeout_at};
 
 /// The budget is the guests' memory divided by this: two of the largest calls on a machine of 512 MiB.
 const GUEST_MEMORY_DIVISOR: u64 = 8;
@@ -57,6 +62,20 @@ impl Budget {
             released.await;
         }
     }
+
+    /// Queues for the overdraft for at most `patience`, and then takes it only while the queue is empty.
+    async fn acquire_overdraft(&self, patience: Duration) -> SemaphorePermit<'_> {
+        if let Ok(Ok(permit)) = timeout(patience, self.overdraft.acquire()).await {
+            return permit;
+        }
+        loop {
+            let released = self.released.notified();
+            if let Ok(permit) = self.overdraft.try_acquire() {
+                return permit;
+            }
+            released.await;
+        }
+    }
 }
 
 impl BufferLease {
@@ -74,11 +93,15 @@ impl BufferLease {
         growth > 0 && self.budget.is_exhausted() && self.overdraft.lock().is_none()
     }
 
-    pub(crate) async fn wait(&self) {
+    /// Waits until the call may grow, or until its deadline.
+    pub(crate) async fn wait(&self, deadline: Instant) {
+        let patience = deadline.saturating_duration_since(Instant::now()) / 2;
         tokio::select! {
             biased;
             () = self.budget.wait_for_space() => {}
-            permit = self.budget.overdraft.acquire() => *self.overdraft.lock() = permit.ok(),
+            permit = timeout_at(deadline, self.budget.acquire_overdraft(patience)) => {
+                *self.overdraft.lock() = permit.ok();
+            }
         }
     }
 
@@ -109,6 +132,24 @@ mod tests {
 
     use super::*;
 
+    const TIMEOUT: Duration = Duration::from_secs(60);
+
+    #[tokio::test]
+    async fn late_call_gives_way_to_newer_calls() {
+        static BUDGET: Budget = Budget::new(0);
+        let [first, newer] = [(); 2].map(|()| BufferLease::new(&BUDGET));
+        assert!(first.grow_to(2 * SMALL_CALL_BYTES_MAX) && newer.grow_to(2 * SMALL_CALL_BYTES_MAX));
+        first.wait(Instant::now() + TIMEOUT).await;
+        let mut late = Box::pin(BUDGET.acquire_overdraft(Duration::ZERO));
+        for _ in 0..2 {
+            assert!(timeout(Duration::from_millis(5), &mut late).await.is_err());
+        }
+        tokio::join!(biased; newer.wait(Instant::now() + TIMEOUT), async { first.release() });
+        assert!(newer.overdraft.lock().is_some());
+        newer.release();
+        assert!(timeout(TIMEOUT, late).await.is_ok());
+    }
+
     #[tokio::test]
     async fn all_calls_finish_within_the_budget() {
         const STEP: u64 = 2 * SMALL_CALL_BYTES_MAX;
@@ -119,7 +160,7 @@ mod tests {
             let lease = BufferLease::new(&BUDGET);
             for step in 1..=number * 37 % STEPS_MAX {
                 if lease.grow_to(step * STEP) {
-                    lease.wait().await;
+                    lease.wait(Instant::now() + TIMEOUT).await;
                 }
                 assert!(BUDGET.used_bytes.load(Ordering::Relaxed) <= (128 + CALLS + STEPS_MAX) * STEP);
                 yield_now().await;

@@ -88,9 +88,7 @@ impl TransactionSlot {
         let Some(deadline) = deadline else { return Ok(update) };
         let slot = self.clone();
         // After a timeout, the next tick stops the call.
-        let wait = async move {
-            let _ = tokio::time::timeout_at(deadline.into(), slot.0.lease.wait()).await;
-        };
+        let wait = async move { slot.0.lease.wait(deadline.into()).await };
         Ok(UpdateDeadline::YieldCustom(1, Box::pin(wait)))
     }
 
