@@ -109,11 +109,12 @@ test("feeds and sockets skip a minority of other servers", async () => {
 });
 
 test("a refusal sets the ID", async () => {
-  const server = await serve(from("a", problem(404, "unknown-workload")), ok("a"));
+  const server = await serve(problem(404, "unknown-workload"), from("a", problem(400, "invalid")), ok("a"));
   const client = new Client(server.url);
   await assert.rejects(client.call("w", "k"), ({ detail }) => detail.includes(server.url));
+  await assert.rejects(client.call("w", "k"), { code: "invalid" });
   await client.call("w", "k");
-  assert.deepEqual(sentIds(server), [undefined, "a"]);
+  assert.deepEqual(sentIds(server), [undefined, undefined, "a"]);
 });
 
 test("a proxy's retry-after does not delay the other URLs", async () => {
@@ -150,7 +151,7 @@ test("a failover does not write to another real cluster", async (context) => {
   const socket = connect([other, own], cluster);
   assert.equal((await socket.next()).value.kind, "open");
   await socket.close();
-  const mistyped = connect([own], cluster.slice(1), assert.fail);
+  const mistyped = connect([own], `${cluster}0`, assert.fail);
   await assert.rejects(mistyped.next(), { code: "wrong-cluster" });
 
   const client = new Client([own, other], { triesMax: 2 });

@@ -90,10 +90,10 @@ class ClusterPinning(ServerTestCase):
                     next(open_updates(self.client(*urls, cluster="a"), "w", "k"))
 
     def test_refusal_sets_the_id(self):
-        own = self.serve(problem(404, "unknown-workload", "no", shardloom_cluster="a"), OVERLOADED, OK_A)
+        own = self.serve(problem(400, "invalid", "rolled-back", shardloom_cluster="a"), OVERLOADED, OK_A)
         other = self.serve(WRONG)
         client = self.client(own.url, other.url)
-        self.assertRaises(BadCall, client.call, "w", "k")
+        self.assertRaisesRegex(CallError, "invalid", client.call, "w", "k")
         client.call("w", "k")
         self.assertEqual(sent_ids(other), ["a"])
 
