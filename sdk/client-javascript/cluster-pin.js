@@ -62,7 +62,8 @@ export class ClusterPin {
    */
   observeSubscription(origin, response) {
     const { status } = response;
-    if (mayBeNode(response) || (status === 101 && this.id === undefined)) {
+    // Some proxies write their own handshake response, which worked in 0.1.0.
+    if (mayBeNode(response) || (status === 101 && !this.#isFixed)) {
       this.#otherServers.delete(origin);
       return this.observe(origin, response);
     }

@@ -58,7 +58,8 @@ class ClusterPin:
 
     def observe_subscription(self, origin: str, status: int, headers: Mapping[str, str], tries: int) -> None:
         """Like `observe`, for a feed or a WebSocket. Raises a TemporaryError to try the next URL."""
-        if _may_be_node(status, headers) or (status == 101 and self.id is None):
+        # Some proxies write their own handshake response, which worked in 0.1.0.
+        if _may_be_node(status, headers) or (status == 101 and not self._is_fixed):
             self._other_servers.discard(origin)
             if mismatch := self.observe(origin, status, headers):
                 raise TemporaryError(for_query(mismatch, tries))

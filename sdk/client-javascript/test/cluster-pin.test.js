@@ -108,6 +108,14 @@ test("feeds and sockets skip a minority of other servers", async () => {
   }
 });
 
+test("a learned ID allows a handshake without headers", async () => {
+  const client = new Client((await serve(ok("a"), () => {})).url, { WebSocket });
+  await client.call("w", "k");
+  const socket = client.connect("w", "k", "", { onBreak: assert.fail });
+  assert.equal((await socket.next()).value.kind, "open");
+  await socket.close();
+});
+
 test("a refusal sets the ID", async () => {
   const server = await serve(problem(404, "unknown-workload"), from("a", problem(400, "invalid")), ok("a"));
   const client = new Client(server.url);
