@@ -96,7 +96,7 @@ export class ClusterPin {
 }
 
 /**
- * A node's errors and some of its feeds have no `shardloom-*` headers.
+ * Some feeds, and the errors of version 0.1.0, have no `shardloom-*` headers.
  * @param {{ status: number, headers: Headers }} response
  */
 function mayBeNode({ status, headers }) {

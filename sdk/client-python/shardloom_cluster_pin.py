@@ -90,7 +90,7 @@ class ClusterPin:
 
 
 def _may_be_node(status: int, headers: Mapping[str, str]) -> bool:
-    """A node's errors and some of its feeds have no `shardloom-*` headers."""
+    """Some feeds, and the errors of version 0.1.0, have no `shardloom-*` headers."""
     return has_node_headers(headers) or media_type(headers) in _NODE_TYPES or status in _PROXY_STATUSES
 
 

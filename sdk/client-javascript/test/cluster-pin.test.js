@@ -116,13 +116,12 @@ test("a learned ID allows a handshake without headers", async () => {
   await socket.close();
 });
 
-test("a refusal sets the ID", async () => {
-  const server = await serve(problem(404, "unknown-workload"), from("a", problem(400, "invalid")), ok("a"));
+test("a final error sets the ID", async () => {
+  const server = await serve(from("a", problem(404, "unknown-workload")), ok("a"));
   const client = new Client(server.url);
   await assert.rejects(client.call("w", "k"), ({ detail }) => detail.includes(server.url));
-  await assert.rejects(client.call("w", "k"), { code: "invalid" });
   await client.call("w", "k");
-  assert.deepEqual(sentIds(server), [undefined, undefined, "a"]);
+  assert.deepEqual(sentIds(server), [undefined, "a"]);
 });
 
 test("a proxy's retry-after does not delay the other URLs", async () => {
@@ -164,6 +163,10 @@ test("a failover does not write to another real cluster", async (context) => {
 
   const client = new Client([own, other], { triesMax: 2 });
   await client.call("words", "k", "add");
+  const rejected = new Client([own, other], { triesMax: 2 });
+  await assert.rejects(rejected.call("missing", "k"), { code: "unknown-workload" });
   await nodes.kill(0);
-  await assert.rejects(client.call("words", "k", "add", "", { idempotencyKey: "i" }), { code: "wrong-cluster" });
+  for (const caller of [client, rejected]) {
+    await assert.rejects(caller.call("words", "k", "add", "", { idempotencyKey: "i" }), { code: "wrong-cluster" });
+  }
 });

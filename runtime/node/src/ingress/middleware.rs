@@ -95,7 +95,7 @@ impl IngressRoutes {
             .and_then(|()| cross_origin::check(&request, &self.public_paths, origins))
             .map(|()| headers::reject_other_cluster(request.headers(), cluster));
         let cors_routes = self.cors_routes.as_ref().filter(|cors| cors.applies_to(request.uri().path()));
-        let response = match (validation, cors_routes) {
+        let mut response = match (validation, cors_routes) {
             (Err(problem), _) if request.method() == Method::HEAD => {
                 with_length(problem.into_response()).map(|_| Body::empty())
             }
@@ -109,6 +109,7 @@ impl IngressRoutes {
             }
             (Ok(None), None) => self.client_routes.clone().call(request).await?,
         };
+        headers::add_cluster_to_error(&mut response, cluster);
         let response = grpc::translate_error(response, grpc_type);
         Ok(match error_headers {
             Some(error_headers) => error_headers.apply(response),

@@ -388,3 +388,17 @@ async fn call_for_another_cluster_does_not_run() {
     assert_eq!(reply.text(), "1");
     assert_eq!(reply.header(HEADER), id);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_name_the_cluster() {
+    let cluster = TestCluster::start(1).await;
+    let (client, id) = (cluster.client(0), cluster.view(0).cluster_id.to_string());
+    client.deploy("word-count").await;
+    for (workload, timeout, status, code) in
+        [("missing", "1000", 404, "unknown-workload"), ("word-count", "soon", 400, "bad-request")]
+    {
+        let reply = client.call_with(workload, "k", "add", &[("shardloom-timeout-ms", timeout)], b"").await;
+        reply.problem(status, code, "no");
+        assert_eq!(reply.header("shardloom-cluster"), id);
+    }
+}

@@ -18,7 +18,7 @@ use shardloom_sharding::ids::{ClusterId, Epoch};
 
 use crate::access::token_secret;
 use crate::calls::outcome::CallLocation;
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, NodeResponseMarker, Problem};
 use crate::view::View;
 
 /// The prefix of Shardloom's own headers.
@@ -167,6 +167,15 @@ pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &Vie
     }
 }
 
+/// Adds the cluster's ID to an error of the node itself, which has no location.
+pub fn add_cluster_to_error(response: &mut Response, cluster: ClusterId) {
+    if response.extensions().get::<NodeResponseMarker>().is_some()
+        && let Ok(value) = HeaderValue::try_from(cluster.to_string())
+    {
+        response.headers_mut().insert(CLUSTER, value);
+    }
+}
+
 /// Returns the error response if a request is meant for another cluster.
 pub fn reject_other_cluster(headers: &HeaderMap, cluster: ClusterId) -> Option<Response> {
     let values =
@@ -176,7 +185,7 @@ pub fn reject_other_cluster(headers: &HeaderMap, cluster: ClusterId) -> Option<R
         .filter_map(|protocol| protocol.trim().strip_prefix(CLUSTER_SUBPROTOCOL_PREFIX));
     let expected = values(CLUSTER).chain(offered).find(|id| id.parse::<ClusterId>().ok() != Some(cluster))?;
     let detail = format!("this node belongs to cluster {cluster}, not {expected:?}: check its address");
-    Some(([(CLUSTER, cluster.to_string())], Problem::new(Code::WrongCluster, detail)).into_response())
+    Some(Problem::new(Code::WrongCluster, detail).into_response())
 }
 
 /// Removes Shardloom's own headers.
