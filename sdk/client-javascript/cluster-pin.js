@@ -26,10 +26,7 @@ export class ClusterPin {
    * @param {string | undefined} id
    */
   constructor(nodeCount, id) {
-    if (id !== undefined && !(typeof id === "string" && /^[!-~]+$/.test(id))) {
-      throw new TypeError("cluster must be the ID that `shardloom status` shows");
-    }
-    this.id = id?.toLowerCase();
+    this.id = id === undefined ? undefined : parseId(id);
     this.#isFixed = id !== undefined;
     this.#nodeCount = nodeCount;
   }
@@ -93,6 +90,13 @@ export class ClusterPin {
       console.warn(`shardloom: skipping ${origin}, which belongs to cluster ${reported} instead of ${this.id}`);
     }
   }
+}
+
+/** @param {unknown} id */
+function parseId(id) {
+  const normalized = typeof id === "string" ? id.trim().toLowerCase() : "";
+  if (/^[0-9a-f]{16}$/.test(normalized)) return normalized;
+  throw new TypeError(`cluster must be the 16 hex digits that \`shardloom status\` shows, not ${JSON.stringify(id)}`);
 }
 
 /**

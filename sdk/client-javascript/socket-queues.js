@@ -76,6 +76,8 @@ export class Inbox {
 
 /** Messages that wait, in order, for a connection or for space in its buffer. Each is sent or rejected once. */
 export class Outbox {
+  /** @type {string | undefined} The reason why the last connection or attempt failed. */
+  lastBreak;
   /** @type {Set<WaitingMessage>} */
   #messages = new Set();
   #bytes = 0;
@@ -116,14 +118,19 @@ export class Outbox {
       if (this.#bytes >= this.#bytesMax) throw notSent("the send buffer is full: await each send");
       const timer = setTimeout(() => {
         this.#remove(message);
-        const state = this.#target?.connection.isOpen ? "the node did not read" : "there was no connection";
-        reject(notSent(`${state} for ${this.#timeout} ms`));
+        reject(notSent(this.#timeoutReason()));
       }, this.#timeout);
       const message = { data, resolve, reject, timer };
       this.#messages.add(message);
       this.#bytes += ITEM_BYTES + data.length;
       this.#flush();
     });
+  }
+
+  #timeoutReason() {
+    if (this.#target?.connection.isOpen) return `the node did not read for ${this.#timeout} ms`;
+    const cause = this.lastBreak ? `; last error: ${this.lastBreak}` : "";
+    return `there was no connection for ${this.#timeout} ms${cause}`;
   }
 
   /** Resolves when every message has been sent or rejected. Supports one caller. */

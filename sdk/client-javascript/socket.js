@@ -74,7 +74,10 @@ export class Socket {
     this.#timeout = timeout;
     this.#inbox = new Inbox(bufferBytes);
     this.#outbox = new Outbox(bufferBytes, timeout);
-    this.#reconnector = new Reconnector(endpoint, headers, this.#stop.signal, silence, onBreak);
+    this.#reconnector = new Reconnector(endpoint, headers, this.#stop.signal, silence, (error) => {
+      this.#outbox.lastBreak = error.detail;
+      onBreak?.(error);
+    });
     const abort = () => {
       this.#inbox.clear();
       this.#fail(signal?.reason);

@@ -23,10 +23,8 @@ class ClusterPin:
     """The client's cluster ID. It is thread-safe, and a forked process inherits it."""
 
     def __init__(self, node_count: int, cluster: str | None) -> None:
-        if cluster is not None and not (isinstance(cluster, str) and re.fullmatch("[!-~]+", cluster)):
-            raise ValueError("cluster must be the ID that `shardloom status` shows")
         #: The ID that requests carry, once it is known.
-        self.id = cluster.lower() if cluster else None
+        self.id = None if cluster is None else _parse_id(cluster)
         self._is_fixed = cluster is not None
         self._node_count = node_count
         #: The ID that each origin reported last.
@@ -97,3 +95,10 @@ def _may_be_node(status: int, headers: Mapping[str, str]) -> bool:
 def with_cluster(headers: Mapping[str, str], cluster: str | None) -> Mapping[str, str]:
     """Returns the headers for a request that only this cluster may run."""
     return headers if cluster is None else with_header(headers, _HEADER, cluster)
+
+
+def _parse_id(cluster: object) -> str:
+    normalized = cluster.strip().lower() if isinstance(cluster, str) else ""
+    if not re.fullmatch("[0-9a-f]{16}", normalized):
+        raise ValueError(f"cluster must be the 16 hex digits that `shardloom status` shows, not {cluster!r}")
+    return normalized

@@ -130,6 +130,7 @@ class _Reconnector:
                 try:
                     self._attempt()
                 except TemporaryError as temporary:
+                    self._state.last_break = temporary.error
                     if self._request.on_break and not self._state.is_closing:
                         self._request.on_break(temporary.error)
                     self._state.wait_to_reconnect(self._backoff.next(temporary.retry_after_s))

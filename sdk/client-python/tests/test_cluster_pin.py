@@ -1,14 +1,16 @@
 """URL lists that span two clusters."""
 
 from contextlib import ExitStack
+from queue import Queue
 
 from cluster import GUESTS, Cluster
 from shardloom_client import BadCall, CallError, Client, InDoubt, Unavailable
 from test_client import OVERLOADED, OWNER_LOST, ok, problem
 from test_failover import ServerTestCase
 
-OK_A, OK_B = ok(shardloom_cluster="a"), ok(shardloom_cluster="b")
-WRONG = problem(421, "wrong-cluster", "no", shardloom_cluster="b")
+OWN, OTHER = "a" * 16, "b" * 16
+OK_A, OK_B = ok(shardloom_cluster=OWN), ok(shardloom_cluster=OTHER)
+WRONG = problem(421, "wrong-cluster", "no", shardloom_cluster=OTHER)
 
 
 def sent_ids(server):
@@ -29,19 +31,30 @@ class ClusterPinning(ServerTestCase):
         client = self.client(own.url, other.url)
         client.ask("w", "k")
         client.call("w", "k")
-        self.assertEqual(sent_ids(other), ["a", "a"])
+        self.assertEqual(sent_ids(other), [OWN, OWN])
         self.assertEqual([other.url in warning for warning in self.warnings], [True])
+
+    def test_mistyped_id_is_named_in_errors(self):
+        url = self.serve(WRONG).url
+        for cluster in ["", "production", OWN[8:], OWN + "0"]:
+            self.assertRaisesRegex(ValueError, f"not '{cluster}'", Client, url, cluster=cluster)
+        breaks = Queue()
+        with self.client(url, cluster=OWN).connect("w", "k", timeout=1, on_break=breaks.put) as socket:
+            cause = breaks.get(timeout=30)
+            with self.assertRaises(Unavailable) as raised:
+                socket.send("m")
+        self.assertIn(f"last error: {cause.detail}", raised.exception.detail)
 
     def test_other_services_are_left(self):
         dashboard, other = self.serve(problem(401, "unauthenticated", "no")), self.serve(ok())
         servers = [dashboard, other, self.serve(WRONG), self.serve(OK_A)]
-        client = self.client(*(server.url for server in servers), cluster="a")
+        client = self.client(*(server.url for server in servers), cluster=OWN)
         self.assertRaisesRegex(BadCall, "unauthenticated", client.call, "w", "k")
         self.assertRaisesRegex(InDoubt, "bad-answer", client.call, "w", "k")
-        self.assertEqual(client.call("w", "k").headers["shardloom-cluster"], "a")
+        self.assertEqual(client.call("w", "k").headers["shardloom-cluster"], OWN)
 
     def test_majority_is_adopted_unless_the_id_is_fixed(self):
-        for cluster, expected in [(None, [None, "a", "b"]), ("a", ["a", "a", "a"])]:
+        for cluster, expected in [(None, [None, OWN, OTHER]), (OWN, [OWN, OWN, OWN])]:
             first = self.serve(OK_A, WRONG, ok(shardloom_cluster=expected[2]))
             client = self.client(first.url, self.serve(WRONG).url, cluster=cluster)
             client.call("w", "k")
@@ -55,7 +68,7 @@ class ClusterPinning(ServerTestCase):
         with self.assertRaisesRegex(InDoubt, "wrong-cluster"):
             client.object("w", "k").add()
         client.call("w", "k")
-        self.assertEqual(sent_ids(server), [None, "a", "a", "a", "b"])
+        self.assertEqual(sent_ids(server), [None, OWN, OWN, OWN, OTHER])
 
     def test_feeds_and_sockets_follow_a_replaced_cluster(self):
         for open_updates in [Client.follow, Client.connect]:
@@ -64,22 +77,22 @@ class ClusterPinning(ServerTestCase):
             client.call("w", "k")
             with self.assertRaisesRegex(BadCall, "unknown-workload"):
                 next(open_updates(client, "w", "k"))
-            self.assertEqual(sent_ids(server), [None, "a", "b"])
+            self.assertEqual(sent_ids(server), [None, OWN, OTHER])
 
     def test_reply_or_refusal_of_another_cluster_is_discarded(self):
-        refusals = [problem(status, "failed", "no", shardloom_cluster="b") for status in (400, 404, 409, 422)]
+        refusals = [problem(status, "failed", "no", shardloom_cluster=OTHER) for status in (400, 404, 409, 422)]
         for step in [OK_B, *refusals]:
             urls = self.serve(step).url, self.serve(OK_A).url
-            plain, keyed, query = (self.client(*urls, cluster="A") for _ in range(3))
+            plain, keyed, query = (self.client(*urls, cluster=f" {OWN.upper()}\r\n") for _ in range(3))
             self.assertRaisesRegex(InDoubt, "wrong-cluster", plain.call, "w", "k")
             for reply in keyed.call("w", "k", idempotency_key="i"), query.ask("w", "k"):
-                self.assertEqual(reply.headers["shardloom-cluster"], "a")
+                self.assertEqual(reply.headers["shardloom-cluster"], OWN)
 
     def test_feeds_and_sockets_leave_another_cluster_that_answered(self):
         for open_updates in [Client.follow, Client.connect]:
             other, own = self.serve(OK_B), self.serve(problem(404, "unknown-workload", "no"))
             with self.assertRaisesRegex(BadCall, own.url):
-                next(open_updates(self.client(other.url, own.url, cluster="a"), "w", "k"))
+                next(open_updates(self.client(other.url, own.url, cluster=OWN), "w", "k"))
 
     def test_feeds_and_sockets_skip_a_minority_of_other_servers(self):
         for open_updates in [Client.follow, Client.connect]:
@@ -87,15 +100,15 @@ class ClusterPinning(ServerTestCase):
             nodes = self.serve(WRONG).url, self.serve(problem(404, "unknown-workload", "no")).url
             for urls, code in [((stale[0], *nodes), "unknown-workload"), (stale, "bad-answer")]:
                 with self.assertRaisesRegex(CallError, code):
-                    next(open_updates(self.client(*urls, cluster="a"), "w", "k"))
+                    next(open_updates(self.client(*urls, cluster=OWN), "w", "k"))
 
     def test_refusal_sets_the_id(self):
-        own = self.serve(problem(400, "invalid", "rolled-back", shardloom_cluster="a"), OVERLOADED, OK_A)
+        own = self.serve(problem(400, "invalid", "rolled-back", shardloom_cluster=OWN), OVERLOADED, OK_A)
         other = self.serve(WRONG)
         client = self.client(own.url, other.url)
         self.assertRaisesRegex(CallError, "invalid", client.call, "w", "k")
         client.call("w", "k")
-        self.assertEqual(sent_ids(other), ["a"])
+        self.assertEqual(sent_ids(other), [OWN])
 
     def test_failover_does_not_write_to_another_real_cluster(self):
         own, other = Cluster(self.resources, [4]), Cluster(self.resources, [5])
