@@ -53,7 +53,9 @@ async fn dashboard_host_sandboxes_workload_replies() {
     let site = json!({ "http": { "key_from": "path:1" }, "hosts": ["pages.example"] });
     assert_eq!(deploy(&client, "site", "web-faulty", site).await, 200);
     for (path, status) in [("/w/site/seen", 404), ("/v1/call/f/k?method=caller", 401), ("/healthz", 401)] {
-        assert_eq!(client.send("GET", path, &[DASHBOARD_HOST], b"").await.status, status, "{path}");
+        let reply = client.send("GET", path, &[DASHBOARD_HOST], b"").await;
+        assert_eq!(reply.status, status, "{path}");
+        assert!(String::from_utf8_lossy(&reply.body).contains("the admin address"), "{path}");
     }
     let token = format!("Bearer {}", create_token(&client, "ada", "caller").await);
     let headers = [DASHBOARD_HOST, ("authorization", token.as_str())];

@@ -23,6 +23,7 @@ use super::hosts::{WEB_PREFIX, authority_of, host_of};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::admin_address::RequestOrigin;
+use crate::view::View;
 
 /// Headers that stop a browser from rendering a workload's reply if it is navigated to one.
 const OPAQUE_DATA_HEADERS: [(HeaderName, &str); 3] = [
@@ -59,12 +60,8 @@ async fn handle_api(
         return (StatusCode::MISDIRECTED_REQUEST, message).into_response();
     }
     if request.uri().path().starts_with(WEB_PREFIX) {
-        let local_address = view
-            .members
-            .get(&view.this_node)
-            .map_or("the client address", |local_address| &local_address.http);
-        let message =
-            format!("workloads are not served on the admin address: send the request to {local_address}");
+        let address = client_address(&view);
+        let message = format!("workloads are not served on the admin address: send the request to {address}");
         return Problem::new(Code::UnknownRoute, message).into_response();
     }
     drop(view);
@@ -73,7 +70,12 @@ async fn handle_api(
         return call_api(api, request).await;
     }
     match require_role(server, request.headers(), TokenRole::Caller).await {
-        Err(problem) => problem.into_response(),
+        Err(mut problem) => {
+            let view = server.cluster.view();
+            problem.detail +=
+                &format!(". This is the admin address: applications use {}", client_address(&view));
+            problem.into_response()
+        }
         Ok(_) => {
             if let Some(credentials) = request.headers_mut().remove(CALLER_AUTHORIZATION) {
                 request.headers_mut().insert(header::AUTHORIZATION, credentials);
@@ -86,6 +88,10 @@ async fn handle_api(
             response
         }
     }
+}
+
+fn client_address(view: &View) -> &str {
+    view.members.get(&view.this_node).map_or("the client address", |member| &member.http)
 }
 
 async fn call_api(api: &mut Router, request: Request) -> Response {
