@@ -54,7 +54,7 @@ class SocketState:
         self.connections = 0
         self.is_closing = False
         #: The reason why the last connection or attempt failed.
-        self.last_break: CallError | None = None
+        self.last_break: Exception | None = None
         self._process = ProcessGuard("WebSocket")
         self._changed = threading.Condition()
         self._inbox: deque[SocketUpdate] = deque()
@@ -91,7 +91,7 @@ class SocketState:
                 cause = "the node did not read" if self._is_writable else "there was no connection"
                 detail = f"the message was not sent: {cause} for {self.timeout:g} s"
                 if self.last_break and not self._is_writable:
-                    detail += f"; last error: {self.last_break.detail}"
+                    detail += f"; last error: {self.last_break}"
                 raise Unavailable("not-sent", detail, executed="no", retryable=True)
             if self._failure is not None:
                 raise self._failure

@@ -80,7 +80,8 @@ class ClusterPinning(ServerTestCase):
             self.assertEqual(sent_ids(server), [None, OWN, OTHER])
 
     def test_reply_or_refusal_of_another_cluster_is_discarded(self):
-        refusals = [problem(status, "failed", "no", shardloom_cluster=OTHER) for status in (400, 404, 409, 422)]
+        statuses = (400, 404, 409, 422)
+        refusals = [problem(status, "failed", "no", shardloom_cluster=OTHER) for status in statuses]
         for step in [OK_B, *refusals]:
             urls = self.serve(step).url, self.serve(OK_A).url
             plain, keyed, query = (self.client(*urls, cluster=f" {OWN.upper()}\r\n") for _ in range(3))
