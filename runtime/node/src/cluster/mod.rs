@@ -15,6 +15,7 @@
 pub mod builds;
 pub mod clock_skew;
 pub mod control_log;
+pub mod coverage;
 pub mod frozen;
 pub mod history;
 pub mod peers;

@@ -80,7 +80,7 @@ pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Re
 pub async fn page(server: &NodeServer, params: &ObjectsRequest) -> (Vec<String>, BTreeSet<ShardId>) {
     let view = server.cluster.view();
     let local = || local_objects(server, params);
-    let pages = paging::fetch_pages(server, &view, "objects", rpc::Objects(params.clone()), local).await;
+    let pages = paging::fetch_pages(server, &view, "objects", || rpc::Objects(params.clone()), local).await;
     let (mut objects, mut covered_shards) = (BTreeSet::new(), BTreeSet::new());
     for (_, page) in pages {
         objects.extend(page.rows);

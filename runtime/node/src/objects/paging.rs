@@ -16,6 +16,7 @@ use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 
 use crate::calls::lookup::{check_not_restoring, lookup_workload};
+use crate::cluster::coverage::ShardCoverage;
 use crate::cluster::state::ShardState;
 use crate::problem::Problem;
 use crate::server::NodeServer;
@@ -71,17 +72,18 @@ where
     F: Future<Output = Result<NodePage<T>, String>>,
 {
     lookup_workload(view, &params.workload)?;
-    let pages = fetch_pages(server, view, subject, to_rpc(params.clone()), local).await;
+    let pages = fetch_pages(server, view, subject, || to_rpc(params.clone()), local).await;
     check_not_restoring(&server.cluster.view(), &params.workload)?;
     Ok(merge(view, pages, params.limit))
 }
 
-/// Requests a page from every live node, and omits the nodes that fail. `subject` names the rows in the log.
+/// Requests a page from every live node, and omits the nodes that fail. Waits for moving shards, so pages may
+/// overlap. `subject` names the rows in the log.
 pub async fn fetch_pages<T, R, F>(
     server: &NodeServer,
     view: &View,
     subject: &str,
-    request: R,
+    request: impl Fn() -> R,
     local: impl Fn() -> F,
 ) -> Vec<(NodeId, NodePage<T>)>
 where
@@ -89,17 +91,26 @@ where
     R: Rpc<Reply = Result<NodePage<T>, String>>,
     F: Future<Output = Result<NodePage<T>, String>>,
 {
-    let (nodes, mut pages) = (view.live_nodes().collect(), Vec::new());
-    for (node, reply) in
-        server.cluster.fan_out(nodes, TrafficClass::Control, request, PEER_TIMEOUT, local).await
-    {
-        match reply {
-            Ok(Ok(page)) => pages.push((node, page)),
-            _ if node == view.this_node => {}
-            other => tracing::warn!(%node, ?other, "failed to list {subject} on a peer"),
+    let (mut coverage, mut pages) = (ShardCoverage::new(view), Vec::new());
+    loop {
+        let nodes = server.cluster.view().live_nodes().collect();
+        for (node, reply) in
+            server.cluster.fan_out(nodes, TrafficClass::Control, request(), PEER_TIMEOUT, &local).await
+        {
+            match reply {
+                Ok(Ok(page)) => {
+                    if coverage.add(&page.shards) {
+                        pages.push((node, page));
+                    }
+                }
+                _ if node == view.this_node => {}
+                other => tracing::warn!(%node, ?other, "failed to list {subject} on a peer"),
+            }
+        }
+        if !coverage.wait_for_retry().await {
+            return pages;
         }
     }
-    pages
 }
 
 /// Merges the nodes' pages.

@@ -49,10 +49,9 @@ pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Re
     is_reached.map_err(|message| Problem::new(Code::Refused, message))?;
     let view = server.cluster.view();
     let request = SizesRequest { page, subject };
-    let pages = paging::fetch_pages(server, &view, "sizes", rpc::ObjectSizes(request.clone()), || {
-        local_page(server, &request)
-    })
-    .await;
+    let local = || local_page(server, &request);
+    let pages =
+        paging::fetch_pages(server, &view, "sizes", || rpc::ObjectSizes(request.clone()), local).await;
     check_not_restoring(&server.cluster.view(), &request.page.workload)?;
     let page = paging::merge(&view, pages, request.page.limit);
     let (objects, bytes): (Vec<String>, _) = page.rows.into_iter().map(|(_, row)| row).unzip();

@@ -1,10 +1,16 @@
 //! Paging through a listing returns every entry exactly once, whether pages end by count or by size.
 
+use std::pin::pin;
+use std::time::Duration;
+
+use futures::future::join_all;
 use serde_json::{Value, json};
+use shardloom_sharding::key::shard_of_str;
+use tokio::time::timeout;
 
 use crate::client::{Client, key_owned_by};
 use crate::guests::guest;
-use crate::test_cluster::TestCluster;
+use crate::test_cluster::{SHARDS, TestCluster};
 
 /// Entries per key in each listing. With the sizes below, they exceed the byte limit of a page.
 const ENTRIES: usize = 36;
@@ -89,5 +95,43 @@ async fn listings_are_complete() {
     }
     for key in &keys {
         assert_eq!(fetch_all_pages(&client, "rows", &format!("key={key}"), cursor).await.len(), ENTRIES);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn listings_wait_for_handover() {
+    let cluster = TestCluster::start(2).await;
+    let client = cluster.client(0);
+    let manifest = json!({ "component": client.upload(&guest("timed")).await, "state_scope": "object" });
+    assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
+    assert_eq!(client.admin("POST", "/v1/workloads/w/pause", b"").await.status, 200);
+    let keys = [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)];
+    for key in &keys {
+        assert_eq!(client.send("POST", &format!("/v1/send/w/{key}?method=add"), &[], b"1").await.status, 202);
+        assert_eq!(client.call("w", key, "set", b"timer +3600000 add 1").await.status, 200);
+        assert_eq!(client.call("w", key, "keep", b"row 0 1").await.status, 200);
+    }
+    let listings = [
+        ("objects", "objects"),
+        ("objects?sizes=true", "bytes"),
+        ("timers", "timers"),
+        ("messages", "messages"),
+        ("state", "shards"),
+    ];
+    let count_entries_and_unknown_shards = || {
+        join_all(listings.map(async |(path, field)| {
+            let page = cluster.client(0).admin("GET", &format!("/v1/workloads/w/{path}"), b"").await.json();
+            let entries = page[field].as_array().map_or(page[field].clone(), |entries| entries.len().into());
+            (entries.as_u64().unwrap(), page["unknown_shards"].as_u64().unwrap())
+        }))
+    };
+
+    for (node, key) in keys.iter().enumerate() {
+        cluster.hold(node, [shard_of_str(key, SHARDS)]);
+        assert_eq!(count_entries_and_unknown_shards().await, [(1, 1); 5], "the handover does not end");
+        let mut counts = pin!(count_entries_and_unknown_shards());
+        timeout(Duration::from_millis(200), &mut counts).await.expect_err("the listings did not wait");
+        cluster.hold(node, []);
+        assert_eq!(counts.await, [(2, 0); 5]);
     }
 }

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 
 use crate::access::{ClusterAction, Identity, check_access};
 use crate::cluster::builds;
+use crate::cluster::coverage::ShardCoverage;
 use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -199,35 +200,34 @@ pub fn format_shards(shards: &[ShardId]) -> String {
     format!("{} shard(s) ({}{suffix})", shards.len(), ids.join(", "))
 }
 
-/// Collects a workload's state usage from every owner.
+/// Collects a workload's state usage from every owner. Waits for moving shards.
 pub async fn collect_usage(server: &NodeServer, view: &View, name: &str) -> StateUsage {
     collect_usage_since(server, view, name, 0).await
 }
 
 /// Like [`collect_usage`], but counts only owners that have applied the control log up to `since_index`.
 async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since_index: u64) -> StateUsage {
-    let mut shard_bytes: Vec<Option<u64>> = vec![None; view.shard_count() as usize];
-    let replies = join_all(
-        view.live_nodes()
-            .map(|node| async move { (node, fetch_sizes(server, view, node, name, since_index).await) }),
-    );
-    for (node, sizes) in replies.await {
-        for (shard, bytes) in sizes {
-            if view.map.owner(shard) == Some(node)
-                && let Some(row) = shard_bytes.get_mut(shard.index())
-            {
-                *row = Some(bytes);
+    let (mut coverage, mut with_state, mut total_bytes) = (ShardCoverage::new(view), Vec::new(), 0);
+    loop {
+        let view = &server.cluster.view();
+        let replies = join_all(
+            view.live_nodes()
+                .map(|node| async move { (node, fetch_sizes(server, view, node, name, since_index).await) }),
+        );
+        for (node, sizes) in replies.await {
+            for (shard, bytes) in sizes {
+                if view.map.owner(shard) == Some(node) && coverage.add(&[shard]) && bytes > 0 {
+                    with_state.push(shard);
+                    total_bytes += bytes;
+                }
             }
         }
+        if !coverage.wait_for_retry().await {
+            break;
+        }
     }
-    let shards = |size_filter: fn(Option<u64>) -> bool| {
-        view.map.shards().filter(|shard| size_filter(shard_bytes[shard.index()])).collect::<Vec<ShardId>>()
-    };
-    StateUsage {
-        with_state: shards(|bytes| bytes.is_some_and(|bytes| bytes > 0)),
-        bytes: shard_bytes.iter().flatten().sum(),
-        unknown: shards(|bytes| bytes.is_none()),
-    }
+    with_state.sort_unstable();
+    StateUsage { with_state, bytes: total_bytes, unknown: coverage.into_missing() }
 }
 
 async fn fetch_sizes(
