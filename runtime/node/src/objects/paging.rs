@@ -14,9 +14,10 @@ use shardloom_protocol::peer::NodePage;
 use shardloom_protocol::peer::rpc::Rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
+use tokio::time::Instant;
 
 use crate::calls::lookup::{check_not_restoring, lookup_workload};
-use crate::cluster::coverage::ShardCoverage;
+use crate::cluster::coverage::{ShardCoverage, query_live_nodes};
 use crate::cluster::state::ShardState;
 use crate::problem::Problem;
 use crate::server::NodeServer;
@@ -91,12 +92,17 @@ where
     R: Rpc<Reply = Result<NodePage<T>, String>>,
     F: Future<Output = Result<NodePage<T>, String>>,
 {
-    let (mut coverage, mut pages) = (ShardCoverage::new(view), Vec::new());
+    let (request, local) = (&request, &local);
+    let fetch = |node| async move {
+        if node == view.this_node {
+            return Ok(local().await);
+        }
+        server.rpc_with_relay(node, TrafficClass::Control, request(), Instant::now() + PEER_TIMEOUT).await
+    };
+    let mut coverage = ShardCoverage::new(view);
+    let mut pages = Vec::new();
     loop {
-        let nodes = server.cluster.view().live_nodes().collect();
-        for (node, reply) in
-            server.cluster.fan_out(nodes, TrafficClass::Control, request(), PEER_TIMEOUT, &local).await
-        {
+        for (node, reply) in query_live_nodes(&server.cluster, fetch).await {
             match reply {
                 Ok(Ok(page)) => {
                     if coverage.add(&page.shards) {

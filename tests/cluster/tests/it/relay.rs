@@ -59,6 +59,7 @@ fn check_link(ends: [usize; 2], ready_min: usize) {
             println!("all keys were written {:?} after the cut", cut_at.elapsed());
             // Commands that need a shard's owner work through each node too.
             for url in cluster.urls().iter().filter(|_| ready_min == cluster.size()) {
+                cluster.cli(&["timers", "w", "--server", url])?;
                 let directory = tempfile::tempdir_in(cluster.directory())?;
                 cluster.cli(&["backup", &directory.path().to_string_lossy(), "--server", url])?;
                 cluster.deploy(

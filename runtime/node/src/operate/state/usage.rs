@@ -4,7 +4,6 @@
 use shardloom_objects::rows::HISTORY_HEADS;
 use std::time::Duration;
 
-use futures::future::join_all;
 use shardloom_control::operations::SetMovable;
 use shardloom_control::{ControlCommand, MoveKeys, features};
 use shardloom_protocol::key_from::KeyFrom;
@@ -17,7 +16,7 @@ use tokio::time::Instant;
 
 use crate::access::{ClusterAction, Identity, check_access};
 use crate::cluster::builds;
-use crate::cluster::coverage::ShardCoverage;
+use crate::cluster::coverage::{ShardCoverage, query_live_nodes};
 use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -207,14 +206,13 @@ pub async fn collect_usage(server: &NodeServer, view: &View, name: &str) -> Stat
 
 /// Like [`collect_usage`], but counts only owners that have applied the control log up to `since_index`.
 async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since_index: u64) -> StateUsage {
-    let (mut coverage, mut with_state, mut total_bytes) = (ShardCoverage::new(view), Vec::new(), 0);
+    let mut coverage = ShardCoverage::new(view);
+    let mut with_state = Vec::new();
+    let mut total_bytes = 0;
     loop {
         let view = &server.cluster.view();
-        let replies = join_all(
-            view.live_nodes()
-                .map(|node| async move { (node, fetch_sizes(server, view, node, name, since_index).await) }),
-        );
-        for (node, sizes) in replies.await {
+        let fetch = |node| fetch_sizes(server, view, node, name, since_index);
+        for (node, sizes) in query_live_nodes(&server.cluster, fetch).await {
             for (shard, bytes) in sizes {
                 if view.map.owner(shard) == Some(node) && coverage.add(&[shard]) && bytes > 0 {
                     with_state.push(shard);
