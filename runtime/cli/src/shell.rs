@@ -1,5 +1,7 @@
 //! Quoting for commands that the user may paste into a shell.
 
+use shardloom_api::text::escape_bytes;
+
 /// Quotes a word for a POSIX shell, if necessary.
 pub(crate) fn quote(word: &str) -> String {
     let is_plain = |character: char| character.is_ascii_alphanumeric() || "_@%+=:,./-".contains(character);
@@ -9,9 +11,38 @@ pub(crate) fn quote(word: &str) -> String {
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 
+/// Returns the hint for a list's next page. `flags` ends with the flag that takes the words of `cursor`.
+pub(crate) fn next_page_hint(flags: &str, cursor: &[impl AsRef<str>]) -> String {
+    let words = Vec::from_iter(cursor.iter().map(|word| quote_printable(word.as_ref())));
+    // After `=`, a value may start with a hyphen.
+    let separator = if words.len() == 1 { '=' } else { ' ' };
+    format!("there may be more results; continue with {flags}{separator}{}\n", words.join(" "))
+}
+
+/// Like [`quote`], but writes control characters as escapes, which Bash and Zsh expand.
+fn quote_printable(word: &str) -> String {
+    if !word.contains(char::is_control) {
+        return quote(word);
+    }
+    format!("$'{}'", escape_bytes(word.as_bytes()).replace('\'', r"\'"))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pasted_cursor_is_unchanged() {
+        let parts = ["", "a", "-", " ", "'", "\"", "\\", "$a", "$(echo)", "`", "*", "~", "\n", "\x1b", "é"];
+        let cursor =
+            Vec::from_iter(parts.iter().flat_map(|first| parts.map(|second| format!("{first}{second}"))));
+        let hint = next_page_hint("--after", &cursor);
+        let (_, words) = hint.trim_end().split_once("--after").unwrap();
+        assert!(!words.contains(char::is_control), "{words}");
+        let script = format!(r"printf '%s\0' {words}");
+        let output = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();
+        assert_eq!(Vec::from_iter(String::from_utf8(output.stdout).unwrap().split_terminator('\0')), cursor);
+    }
 
     #[test]
     fn quotes_only_special_words() {

@@ -11,6 +11,7 @@ use super::all_objects;
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
 use crate::output;
+use crate::shell::next_page_hint;
 use crate::table::{Align, Table};
 
 /// List the objects of a workload.
@@ -64,17 +65,19 @@ impl Objects {
         }
         let response = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
         global.output().print(&response.json, || {
-            let mut text = if response.value.bytes.is_empty() {
+            let text: String = if response.value.bytes.is_empty() {
                 response.value.objects.iter().map(|key| format!("{}\n", escape_line(key))).collect()
             } else {
                 size_table(&response.value, "SIZE")
             };
-            if let Some(next) = &response.value.next {
-                text.push_str(&format!("there may be more results; continue with --after {next:?}\n"));
-            }
             if text.is_empty() && response.value.unknown_shards == 0 { "no objects\n".into() } else { text }
         })?;
-        output::ensure_complete(response.value.unknown_shards)
+        output::ensure_complete(response.value.unknown_shards)?;
+        if let Some(next) = response.value.next.filter(|_| !global.output().is_json()) {
+            // Standard output has only keys, so that a script can read them.
+            output::print_stderr(next_page_hint("--after", &[next]).trim_end());
+        }
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 
 use crate::client::ClientError;
+use crate::shell::next_page_hint;
 
 /// A timer or a message.
 pub(super) trait ListItem: Sized {
@@ -11,7 +12,7 @@ pub(super) trait ListItem: Sized {
     fn paused_note(workload: &str) -> String;
 
     /// Returns the arguments of `--after` that continue after this item.
-    fn cursor(&self) -> String;
+    fn cursor(&self) -> [String; 2];
 
     fn table(items: &[Self]) -> String;
 }
@@ -26,13 +27,17 @@ pub(super) struct Page<T> {
 
 impl<T: ListItem> Page<T> {
     pub(super) fn to_text(&self, workload: &str) -> String {
-        let mut text =
-            if self.items.is_empty() { format!("no {}\n", T::PLURAL) } else { T::table(&self.items) };
+        let is_complete = self.unknown_shards == 0;
+        let mut text = match &self.items[..] {
+            [] if is_complete => format!("no {}\n", T::PLURAL),
+            [] => String::new(),
+            items => T::table(items),
+        };
         if self.is_paused {
             text += &format!("{}\n", T::paused_note(workload));
         }
-        if let Some(last) = self.items.last().filter(|_| self.more) {
-            text += &format!("there may be more results; continue with --after {}\n", last.cursor());
+        if let Some(last) = self.items.last().filter(|_| self.more && is_complete) {
+            text += &next_page_hint("--after", &last.cursor());
         }
         text
     }

@@ -59,6 +59,7 @@ pub struct Messages {
     limit: usize,
     /// List the next page, starting after this key and message number.
     #[arg(long, num_args = 2, value_names = ["KEY", "NUMBER"], conflicts_with = "change")]
+    #[arg(allow_hyphen_values = true)]
     after: Vec<String>,
     /// Retry the message with this number. A dead letter moves to the end of the key's queue.
     #[arg(long = "retry", alias = "run", value_name = "NUMBER", requires = "key")]
@@ -121,7 +122,7 @@ impl Messages {
         };
         let unknown_shards = response.value.unknown_shards;
         global.output().print(&response.json, || {
-            if !self.given_up && has_dead_letters() {
+            if !self.given_up && unknown_shards == 0 && has_dead_letters() {
                 output::print_stderr("shardloom: dead letters are not shown; list them with --dead-letters");
             }
             to_page(response.value).to_text(&self.workload)
@@ -185,8 +186,8 @@ impl ListItem for Message {
         format!("delivery is paused; run `shardloom resume {workload}` to resume it")
     }
 
-    fn cursor(&self) -> String {
-        format!("{:?} {}", self.key, self.number)
+    fn cursor(&self) -> [String; 2] {
+        [self.key.clone(), self.number.to_string()]
     }
 
     fn table(messages: &[Message]) -> String {

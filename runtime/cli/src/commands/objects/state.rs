@@ -10,7 +10,7 @@ use shardloom_objects::sql_pages::{self, Head};
 use crate::client::{ClientError, LONG_TIMEOUT};
 use crate::commands::data::restore::past::{PastFlags, undo_hint};
 use crate::global::Global;
-use crate::shell::quote;
+use crate::shell::{next_page_hint, quote};
 use crate::table::{Align, Table, truncate};
 
 /// Values in the table are truncated to this many characters.
@@ -131,12 +131,9 @@ impl State {
             let summary = format!("SQL database, {bytes} bytes in {pages} page(s); see `{command}`");
             table.row([sql_pages::BUCKET.to_owned(), String::new(), summary]);
         }
-        let order = if self.reverse { "--reverse " } else { "" };
-        let next = page
-            .next
-            .iter()
-            .map(|next| format!("there may be more results; continue with {order}--after '{next}'\n"));
-        table.to_string() + &next.collect::<String>()
+        let flags = if self.reverse { "--reverse --after" } else { "--after" };
+        let hint = page.next.as_ref().map(|next| next_page_hint(flags, &[next]));
+        table.to_string() + &hint.unwrap_or_default()
     }
 
     fn edit(self, global: &Global) -> anyhow::Result<()> {

@@ -61,6 +61,7 @@ pub struct Timers {
     limit: usize,
     /// List the next page, starting after this key and timer name.
     #[arg(long, num_args = 2, value_names = ["KEY", "NAME"], conflicts_with = "change")]
+    #[arg(allow_hyphen_values = true)]
     after: Vec<String>,
     /// Run the timer with this name now.
     #[arg(long, value_name = "NAME", requires = "key")]
@@ -205,8 +206,8 @@ impl ListItem for Timer {
         format!("timers are paused; run `shardloom resume {workload}` to resume them")
     }
 
-    fn cursor(&self) -> String {
-        format!("{:?} {:?}", self.key, self.name)
+    fn cursor(&self) -> [String; 2] {
+        [self.key.clone(), self.name.clone()]
     }
 
     fn table(timers: &[Timer]) -> String {

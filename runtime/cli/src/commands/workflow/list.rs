@@ -7,7 +7,7 @@ use super::filter::RunFilter;
 use super::{ERROR_CHARS_MAX, format_status, format_time};
 use crate::global::Global;
 use crate::output;
-use crate::shell::quote;
+use crate::shell::next_page_hint;
 use crate::table::{Align, Table, truncate};
 
 /// List the runs of a workload, ordered by key.
@@ -54,10 +54,11 @@ fn format_list(list: &WorkflowRuns) -> String {
             truncate(stall.or(run.error.as_deref()).unwrap_or_default(), ERROR_CHARS_MAX),
         ]);
     }
-    let mut text = if list.runs.is_empty() { "no runs\n".to_owned() } else { table.to_string() };
-    if let Some(next) = &list.next {
-        let next = quote(&shardloom_api::text::escape_line(next));
-        text += &format!("there may be more results; continue with --after={next}\n");
+    let is_complete = list.unknown_shards == 0;
+    let mut text =
+        if list.runs.is_empty() && is_complete { "no runs\n".to_owned() } else { table.to_string() };
+    if let Some(next) = list.next.as_ref().filter(|_| is_complete) {
+        text += &next_page_hint("--after", &[next]);
     }
     text
 }
