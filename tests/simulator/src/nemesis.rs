@@ -92,7 +92,12 @@ impl Nemesis {
         let details = self
             .strike(cluster, kind, &nodes)
             .with_context(|| format!("during the fault {}", name(&kind)))?;
-        log(FAULT_SOURCE, format!("{} at node-{} {details}", name(&kind), nodes[0] + 1).trim_end());
+        let target = if kind == FaultKind::Blackout {
+            "all nodes".to_owned()
+        } else {
+            format!("node-{}", nodes[0] + 1)
+        };
+        log(FAULT_SOURCE, format!("{} at {target} {details}", name(&kind)).trim_end());
         Ok(nodes[0])
     }
 

@@ -63,7 +63,10 @@ impl Sandbox {
         ensure!(is_dynamic, "{} is not dynamically linked against glibc", binary.display());
         let build = format!("simulator-{}-{}", binary.metadata()?.mtime(), bytes.len());
         let cache = artefacts::workspace().join("target/compiled").join(build);
-        fs::create_dir_all(&cache)?;
+        // Inside a run, this error would look like a failed deploy.
+        fs::create_dir_all(&cache)
+            .and_then(|()| tempfile::tempfile_in(&cache))
+            .with_context(|| format!("cannot write to {}", cache.display()))?;
         let guests = find(&artefacts::guest("counter")?.with_file_name(""))?;
         let library = find(&artefacts::profile_directory()?.join("deps/libshardloom_preload.so"))?;
         Ok(Self { binary, guests, library, cache })

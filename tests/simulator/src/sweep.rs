@@ -95,6 +95,9 @@ impl Sweep {
         let totals = totals.into_inner();
         totals.print(started);
         ensure!(totals.failed_seeds.is_empty(), "failed seeds: {:?}", totals.failed_seeds);
+        if self.twice {
+            println!("Each seed ran twice, with equal hashes.");
+        }
         if self.options.mutation.is_some() {
             println!("No seed found the mutation. Run more seeds, and use a test build unless it is a sync.");
         }
