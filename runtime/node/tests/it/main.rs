@@ -30,6 +30,7 @@ mod objects;
 mod paging;
 mod queries;
 mod rejections;
+mod relays;
 mod residents;
 mod restore;
 mod room;

@@ -26,6 +26,7 @@ use tokio::time::{Instant, sleep};
 use super::peer_clocks::PeerClocks;
 use crate::cluster::ClusterClient;
 use crate::cluster::peers::{PeerRequestError, RpcError, decode_reply};
+use crate::view::View;
 
 /// The interval between probes, and the time after which an unanswered one is repeated through a relay.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -144,10 +145,14 @@ impl Relays {
 
     /// Picks the node to relay a call through, or returns `None` to send it directly.
     pub(super) fn pick_relay(&self, cluster: &ClusterClient, destination: NodeId) -> Option<NodeId> {
-        let unreachable = &self.peers().unreachable;
         let view = cluster.view();
         // Without a lease this node is the one that is cut off.
-        if view.format_level < features::RELAYS || !view.lease_live || !view.is_live(destination) {
+        if view.lease_live { self.pick_third_node(&view, destination) } else { None }
+    }
+
+    fn pick_third_node(&self, view: &View, destination: NodeId) -> Option<NodeId> {
+        let unreachable = &self.peers().unreachable;
+        if view.format_level < features::RELAYS || !view.is_live(destination) {
             return None;
         }
         let candidates = view
@@ -205,7 +210,9 @@ impl Relays {
     ) -> Option<u64> {
         let (class, deadline) = (TrafficClass::Control, Instant::now() + RELAYED_PROBE_TIMEOUT);
         let request = wrap(node, class, request.clone(), deadline).ok()?;
-        let reply = cluster.request(self.pick_relay(cluster, node)?, class, request, deadline).await.ok()?;
+        // A node without a lease probes too, because it may be relaying the calls of a ready node.
+        let relay = self.pick_third_node(&cluster.view(), node)?;
+        let reply = cluster.request(relay, class, request, deadline).await.ok()?;
         decode_reply::<rpc::WallClock>(&reply).ok()
     }
 }

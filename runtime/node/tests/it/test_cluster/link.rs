@@ -23,6 +23,8 @@ pub(crate) enum Link {
     RepliesLost,
     /// Requests are executed, but get no reply.
     Mute,
+    /// As `Mute`, for the requests of one node.
+    MuteTo(NodeId),
     /// The next forwarded call is delayed, and its sender gets a corrupt reply. The link is then up again.
     DelayNext,
     /// As `DelayNext`, but the sender gets no reply.
@@ -86,7 +88,8 @@ impl PeerServer for LinkedServer {
             match link {
                 Link::RepliesLost => reply.slice(..1),
                 Link::Mute => pending().await,
-                Link::Up | Link::Cut | Link::DelayNext | Link::DelayNextSilently => reply,
+                Link::MuteTo(node) if node == from => pending().await,
+                Link::Up | Link::Cut | Link::MuteTo(_) | Link::DelayNext | Link::DelayNextSilently => reply,
             }
         })
     }

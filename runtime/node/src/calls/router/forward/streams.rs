@@ -86,7 +86,8 @@ pub(super) async fn forward_stream(
         }
     };
     let attempt = async {
-        let reply = relays.on_link(next, deadline, reply).await;
+        // A closed stream does not mark the link as broken: a relay closes it when its own next link fails.
+        let reply = relays.on_link(next, deadline, async { Ok(reply.await) }).await.flatten();
         let is_unanswered = reply.is_err();
         let step = forward.handle_reply(reply, route_state);
         if is_unanswered {
