@@ -72,13 +72,15 @@ impl Drop for SledHandle {
 pub(super) fn open(dir: &Path, step: &'static str, segment_bytes: usize) -> Result<SledHandle, DbError> {
     let sled = run_sled(dir, step, || config(dir, segment_bytes).open())?;
     let file = open_with_retry(|| File::open(dir.join(SLED_FILE))).map_err(DbError::io(step, dir))?;
+    // Wrap the database before the first sync, because an error drops it.
+    let handle = SledHandle { sled, file };
     // sled never syncs this file, and cannot open the database if it is incomplete.
     let config_file = open_with_retry(|| File::open(dir.join(CONFIG_FILE)));
     config_file
         .and_then(|file| file.sync_all())
         .and_then(|()| sync_dir(dir))
         .map_err(DbError::io(step, dir))?;
-    Ok(SledHandle { sled, file })
+    Ok(handle)
 }
 
 fn config(dir: &Path, segment_bytes: usize) -> sled::Config {
