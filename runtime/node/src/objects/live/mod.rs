@@ -40,5 +40,12 @@ pub async fn run(server: &Arc<NodeServer>) {
     tasks.spawn(run_on_call_threads(feed_publisher::run(Arc::clone(server))));
     tasks.spawn(run_on_call_threads(feed_fetcher::run(Arc::clone(server))));
     tasks.spawn(run_on_call_threads(feed_fetcher::watch(Arc::clone(server))));
-    tasks.join_all().await;
+    // `join_all` would panic when the runtime shuts down and cancels a task.
+    while let Some(result) = tasks.join_next().await {
+        if let Err(error) = result
+            && error.is_panic()
+        {
+            std::panic::resume_unwind(error.into_panic());
+        }
+    }
 }
