@@ -24,7 +24,8 @@ fn quote_printable(word: &str) -> String {
     if !word.contains(char::is_control) {
         return quote(word);
     }
-    format!("$'{}'", escape_bytes(word.as_bytes()).replace('\'', r"\'"))
+    // In a shell without this syntax, `\'` would end the quotation.
+    format!("$'{}'", escape_bytes(word.as_bytes()).replace('\'', r"\x27"))
 }
 
 #[cfg(test)]
