@@ -38,13 +38,18 @@ fn text(value: &Value) -> String {
     value.as_str().map_or_else(|| value.to_string(), str::to_owned)
 }
 
+/// Deploys the workload `w`, and pauses it so that its timers and messages stay listed.
+async fn deploy_paused(client: &Client) {
+    let manifest = json!({ "component": client.upload(&guest("timed")).await, "state_scope": "object" });
+    assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
+    assert_eq!(client.admin("POST", "/v1/workloads/w/pause", b"").await.status, 200);
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn listings_are_complete() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
-    let manifest = json!({ "component": client.upload(&guest("timed")).await, "state_scope": "object" });
-    assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
-    assert_eq!(client.admin("POST", "/v1/workloads/w/pause", b"").await.status, 200);
+    deploy_paused(&client).await;
     let mut keys = [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)];
     keys.sort();
     // Headers are stored with a message but not listed, so its stored and listed sizes differ.
@@ -102,9 +107,7 @@ async fn listings_are_complete() {
 async fn listings_wait_for_handover() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
-    let manifest = json!({ "component": client.upload(&guest("timed")).await, "state_scope": "object" });
-    assert_eq!(client.admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await.status, 200);
-    assert_eq!(client.admin("POST", "/v1/workloads/w/pause", b"").await.status, 200);
+    deploy_paused(&client).await;
     let keys = [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)];
     for key in &keys {
         assert_eq!(client.send("POST", &format!("/v1/send/w/{key}?method=add"), &[], b"1").await.status, 202);
