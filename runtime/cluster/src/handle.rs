@@ -1,5 +1,6 @@
 //! The server's interface to the cluster layer of a running node.
 
+use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -292,7 +293,7 @@ impl Cluster {
     /// Completed handovers are not undone.
     pub async fn leave(&self, wait: Duration) {
         let deadline = Instant::now() + wait;
-        if !self.has_successors() {
+        if !self.status.is_any_reachable(&self.other_members()).await {
             return;
         }
         // The shell is gone only if the node has failed. The core repeats the request to each new leader.
@@ -317,11 +318,10 @@ impl Cluster {
         }
     }
 
-    fn has_successors(&self) -> bool {
-        let unreachable = self.status.read().unreachable;
+    fn other_members(&self) -> BTreeSet<NodeId> {
         let applied = self.applied.read();
         let members = applied.control.iter().flat_map(|state| state.members.keys());
-        members.into_iter().any(|node| *node != self.me && !unreachable.contains(node))
+        members.copied().filter(|node| *node != self.me).collect()
     }
 
     fn owns_shards(&self) -> bool {

@@ -9,6 +9,7 @@ use parking_lot::Mutex;
 use shardloom_sharding::ids::{NodeId, ShardId, Term};
 use shardloom_sharding::protocol::leader::{MoveCounters, TotalProgress};
 use shardloom_sharding::protocol::timing::Time;
+use tokio::sync::Notify;
 
 use crate::leadership::inputs::{LeaderUpdate, MovesSummary};
 
@@ -44,6 +45,7 @@ pub struct StatusCell {
     /// The members that have lost their shards, with the last time at which each was absent.
     returning: Mutex<BTreeMap<NodeId, Time>>,
     total_progress: Mutex<Option<TotalProgress>>,
+    updates: Notify,
 }
 
 /// How long a node counts as compiling after its last report. It reports every second.
@@ -51,6 +53,8 @@ const COMPILING_TTL: Duration = Duration::from_secs(3);
 /// Delay before a returning node gets shards. Its first report can arrive after its first lease renewal, and
 /// would send the shards back.
 const RETURN_DELAY: Duration = Duration::from_secs(1);
+/// How long to wait for the leader's next update. It sends four per second, but there may be no leader.
+const UPDATE_WAIT: Duration = Duration::from_secs(1);
 
 impl StatusCell {
     /// Records the members that are absent now, and returns those that should get no shards yet.
@@ -86,6 +90,17 @@ impl StatusCell {
     /// Returns a copy of the current status.
     pub fn read(&self) -> ClusterStatus {
         self.current.lock().clone()
+    }
+
+    /// Returns whether any of `nodes` is reachable. A negative result is confirmed with the leader's next
+    /// update, because a node may have returned since the last one. Cancel safe.
+    pub(crate) async fn is_any_reachable(&self, nodes: &BTreeSet<NodeId>) -> bool {
+        let next_update = self.updates.notified();
+        let are_all_unreachable = || nodes.is_subset(&self.current.lock().unreachable);
+        if !nodes.is_empty() && are_all_unreachable() {
+            let _ = tokio::time::timeout(UPDATE_WAIT, next_update).await;
+        }
+        !are_all_unreachable()
     }
 
     /// Updates the term, and the leader if it has changed.
@@ -134,6 +149,43 @@ impl StatusCell {
         current.moves = Arc::new(update.moves);
         current.unreachable = unreachable;
         current.unavailable = unavailable;
+        self.updates.notify_waiters();
         has_changed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt;
+
+    use super::*;
+
+    fn report_unreachable(status: &StatusCell, nodes: &[NodeId]) {
+        let (leader, term) = (NodeId(1), Term(1));
+        status.update_leader(Some(Some((leader, term))), term.0, Time(0));
+        let update = LeaderUpdate {
+            term,
+            silent: nodes.to_vec(),
+            unavailable: Vec::new(),
+            full: Vec::new(),
+            moves: MovesSummary::default(),
+        };
+        status.apply_update(leader, update, Time(0));
+    }
+
+    #[tokio::test]
+    async fn unreachable_nodes_are_confirmed_by_the_next_update() {
+        let peers = [NodeId(2), NodeId(3)];
+        let (status, nodes) = (StatusCell::default(), BTreeSet::from(peers));
+        assert_eq!(status.is_any_reachable(&nodes).now_or_never(), Some(true));
+        assert_eq!(status.is_any_reachable(&BTreeSet::new()).now_or_never(), Some(false));
+        for still_unreachable in 0..=peers.len() {
+            report_unreachable(&status, &peers);
+            let mut check = std::pin::pin!(status.is_any_reachable(&nodes));
+            assert_eq!(check.as_mut().now_or_never(), None);
+            report_unreachable(&status, &peers[..still_unreachable]);
+            assert_eq!(check.now_or_never(), Some(still_unreachable < peers.len()));
+        }
+        assert!(!status.is_any_reachable(&nodes).await, "without an update, the last one stands");
     }
 }
