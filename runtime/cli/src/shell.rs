@@ -16,7 +16,8 @@ pub(crate) fn next_page_hint(flags: &str, cursor: &[impl AsRef<str>]) -> String 
     let words = Vec::from_iter(cursor.iter().map(|word| quote_printable(word.as_ref())));
     // After `=`, a value may start with a hyphen.
     let separator = if words.len() == 1 { '=' } else { ' ' };
-    format!("there may be more results; continue with {flags}{separator}{}\n", words.join(" "))
+    let shell = if words.iter().any(|word| word.starts_with('$')) { " in Bash or Zsh" } else { "" };
+    format!("there may be more results; continue{shell} with {flags}{separator}{}\n", words.join(" "))
 }
 
 /// Like [`quote`], but writes control characters as escapes, which Bash and Zsh expand.
@@ -38,7 +39,7 @@ mod tests {
         let cursor =
             Vec::from_iter(parts.iter().flat_map(|first| parts.map(|second| format!("{first}{second}"))));
         let hint = next_page_hint("--after", &cursor);
-        let (_, words) = hint.trim_end().split_once("--after").unwrap();
+        let (_, words) = hint.trim_end().split_once("in Bash or Zsh with --after").unwrap();
         assert!(!words.contains(char::is_control), "{words}");
         let script = format!(r"printf '%s\0' {words}");
         let output = std::process::Command::new("bash").args(["-c", &script]).output().unwrap();

@@ -294,6 +294,7 @@ impl Cluster {
     pub async fn leave(&self, wait: Duration) {
         let deadline = Instant::now() + wait;
         if !self.status.is_any_reachable(&self.other_members()).await {
+            tracing::info!("skipping the handover, because no other member is reachable");
             return;
         }
         // The shell is gone only if the node has failed. The core repeats the request to each new leader.

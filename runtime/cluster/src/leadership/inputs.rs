@@ -258,7 +258,10 @@ impl LeaderDriver {
     pub fn handle_alarm(&mut self, alarm: Alarm) {
         match alarm {
             Alarm::Unavailable { shards } => {
-                tracing::warn!(target: LOG_TARGET, shards = shards.len(), "shards with too few live replicas");
+                match shards.len() {
+                    0 => tracing::info!(target: LOG_TARGET, "all shards have enough live replicas again"),
+                    shards => tracing::warn!(target: LOG_TARGET, shards, "shards with too few live replicas"),
+                }
                 self.unavailable = shards;
                 self.last_update = Time(0);
             }
