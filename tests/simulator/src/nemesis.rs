@@ -41,6 +41,7 @@ pub(crate) struct Nemesis {
     full_disks: BTreeSet<usize>,
     /// The only node whose files are damaged, so that every shard keeps an intact majority.
     damaged_node: Option<usize>,
+    identity: disks::IdentityGuard,
     /// The nodes that may exit because of a disk fault.
     may_exit: BTreeSet<usize>,
     removed_node: Option<usize>,
@@ -59,6 +60,7 @@ impl Nemesis {
             active: Vec::new(),
             full_disks: BTreeSet::new(),
             damaged_node: None,
+            identity: disks::IdentityGuard::default(),
             may_exit: BTreeSet::new(),
             removed_node: None,
         }
@@ -164,7 +166,7 @@ impl Nemesis {
                 if node.is_started() && random.percent(70) {
                     node.kill()?;
                 }
-                return disks::damage(kind, node, random);
+                return disks::damage(kind, node, &mut self.identity, random);
             }
         }
         Ok(String::new())

@@ -81,14 +81,39 @@ pub(crate) fn reports_own_damage(line: &str) -> bool {
    && !line.contains("outdated")
 }
 
+/// Confines damage to one of the two copies of a node's identity. No peer has a third, so a node that loses
+/// both must be replaced by an operator.
+#[derive(Default)]
+pub(crate) struct IdentityGuard {
+    /// Whether the damaged copy is the spare one. `None` while both are intact.
+    is_spare_damaged: Option<bool>,
+}
+
+impl IdentityGuard {
+    /// Returns whether to damage a file, whose path is relative to the data directory.
+    fn admit(&mut self, path: &Path) -> bool {
+        let is_spare = path.ends_with("copy");
+        !path.starts_with("gossip.db") || *self.is_spare_damaged.get_or_insert(is_spare) == is_spare
+    }
+}
+
 /// Makes a sector that holds data unreadable, or flips one of its bits. Returns its location.
-pub(crate) fn damage(kind: FaultKind, node: &NodeProcess, random: &mut Random) -> Result<String> {
+pub(crate) fn damage(
+    kind: FaultKind,
+    node: &NodeProcess,
+    identity: &mut IdentityGuard,
+    random: &mut Random,
+) -> Result<String> {
     let directory = *random.pick(&DIRECTORIES);
     let candidates = used_sectors(&node.data_directory().join(directory))?;
     if candidates.is_empty() {
         return Ok(format!("nothing in {directory}"));
     }
     let (path, sectors) = random.pick(&candidates);
+    let relative_path = path.strip_prefix(node.data_directory())?;
+    if !identity.admit(relative_path) {
+        return Ok(format!("nothing in {directory}, whose other copy was damaged"));
+    }
     let (file, index) = (File::options().read(true).write(true).open(path)?, *random.pick(sectors));
     let (machine, metadata) = (&world().machines[node.index], file.metadata()?);
     let (sector, mut offset) = (Sector { inode: metadata.ino(), index }, index * SECTOR_BYTES);
@@ -101,7 +126,7 @@ pub(crate) fn damage(kind: FaultKind, node: &NodeProcess, random: &mut Random) -
         file.write_all_at(&[byte[0] ^ (1 << random.below(8))], offset)?;
         machine.corrupt_sector.set(sector);
     }
-    Ok(format!("offset {offset} of {}", path.strip_prefix(node.data_directory())?.display()))
+    Ok(format!("offset {offset} of {}", relative_path.display()))
 }
 
 /// Lists the files that hold data, each with its sectors that are not all zeros.
@@ -117,4 +142,20 @@ fn used_sectors(directory: &Path) -> Result<Vec<(PathBuf, Vec<u64>)>> {
     files.retain(|(_, sectors)| !sectors.is_empty());
     files.sort();
     Ok(files)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_last_copy_of_the_identity_is_spared() {
+        for [first, second] in [["gossip.db/db", "gossip.db/copy"], ["gossip.db/copy", "gossip.db/conf"]] {
+            let mut guard = IdentityGuard::default();
+            for path in ["raft.db/db", first, "raft.db/copy", first] {
+                assert!(guard.admit(Path::new(path)), "{path}");
+            }
+            assert!(!guard.admit(Path::new(second)), "{second}");
+        }
+    }
 }
