@@ -53,7 +53,7 @@ const COMPILING_TTL: Duration = Duration::from_secs(3);
 /// Delay before a returning node gets shards. Its first report can arrive after its first lease renewal, and
 /// would send the shards back.
 const RETURN_DELAY: Duration = Duration::from_secs(1);
-/// How long to wait for the leader's next update. It sends four per second, but there may be no leader.
+/// Timeout for the leader's next update. Updates arrive four times per second, unless there is no leader.
 const UPDATE_WAIT: Duration = Duration::from_secs(1);
 
 impl StatusCell {

@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_last_copy_of_the_identity_is_spared() {
+    fn one_identity_copy_stays_intact() {
         for [first, second] in [["gossip.db/db", "gossip.db/copy"], ["gossip.db/copy", "gossip.db/conf"]] {
             let mut guard = IdentityGuard::default();
             for path in ["raft.db/db", first, "raft.db/copy", first] {
