@@ -1,6 +1,7 @@
 //! Allocates node addresses that no other test or program is using.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
+use std::ops::Range;
 
 use anyhow::{Context, Result, bail};
 
@@ -12,7 +13,11 @@ const HTTP_PORT: u16 = 7080;
 const RESERVE_PORT: u16 = 7079;
 /// The distance between the ports of two nodes on the same address.
 const PORT_STEP: u16 = 10;
-/// The number of networks or ports tried before giving up.
+/// A node's ports on 127.0.0.1 are reserved by binding the unused port at this offset.
+const RESERVE_OFFSET: u16 = PORT_STEP - 1;
+/// The ports that [`LocalPorts::reserve`] allocates. They are below the kernel's ephemeral range.
+const LOCAL_PORTS: Range<u16> = 10_000..12_000;
+/// The number of networks tried before giving up.
 const TRIES_MAX: u16 = 1000;
 
 /// The three addresses of a node.
@@ -39,6 +44,37 @@ impl Addresses {
     }
 }
 
+/// The ports of consecutive nodes on 127.0.0.1. No other test gets them until this is dropped, even while
+/// their nodes are not running.
+pub struct LocalPorts {
+    /// The first node's HTTP port.
+    pub first: u16,
+    _reservations: Vec<UdpSocket>,
+}
+
+impl LocalPorts {
+    /// Reserves ports for this many nodes, spaced like those of `shardloom dev`.
+    pub fn reserve(nodes: u16) -> Result<Self> {
+        Self::reserve_in(LOCAL_PORTS, nodes)
+    }
+
+    fn reserve_in(range: Range<u16>, nodes: u16) -> Result<Self> {
+        let reserve_node = |port| {
+            // Probing binds the ports, so only the holder of the reservation may do it.
+            let reservation = UdpSocket::bind((Ipv4Addr::LOCALHOST, port + RESERVE_OFFSET)).ok()?;
+            Addresses::at(Ipv4Addr::LOCALHOST, port).are_free().then_some(reservation)
+        };
+        let reserve_from = |first| {
+            let reservations = (0..nodes).map(|node| reserve_node(first + node * PORT_STEP));
+            Some(Self { first, _reservations: reservations.collect::<Option<_>>()? })
+        };
+        range
+            .step_by(PORT_STEP.into())
+            .find_map(reserve_from)
+            .context("no free ports were found on 127.0.0.1")
+    }
+}
+
 /// The addressing scheme of a cluster's nodes.
 pub enum Network {
     /// Each node has its own address in 127/8. Tests can run in parallel, and a node's ports stay free across
@@ -50,10 +86,7 @@ pub enum Network {
         _reserved: UdpSocket,
     },
     /// All nodes share 127.0.0.1 and count up from the default port, as a user would start them.
-    Localhost {
-        /// The next port to try.
-        next: u16,
-    },
+    Localhost(Vec<LocalPorts>),
     /// Each node has its own network namespace, so that its links can be cut.
     Namespaces(Namespaces),
 }
@@ -76,7 +109,7 @@ impl Network {
 
     /// Uses 127.0.0.1, starting at the default port.
     pub fn localhost() -> Self {
-        Self::Localhost { next: HTTP_PORT }
+        Self::Localhost(Vec::new())
     }
 
     /// Creates a network with one namespace per node.
@@ -113,15 +146,11 @@ impl Network {
                 let Ok(host) = u8::try_from(index + 1) else { bail!("at most 255 nodes in one network") };
                 Ok(Addresses::at(Ipv4Addr::new(127, *a, *b, host), HTTP_PORT))
             }
-            Self::Localhost { next } => {
-                for _ in 0..TRIES_MAX {
-                    let addresses = Addresses::at(Ipv4Addr::LOCALHOST, *next);
-                    *next += PORT_STEP;
-                    if addresses.are_free() {
-                        return Ok(addresses);
-                    }
-                }
-                bail!("no free ports were found on 127.0.0.1")
+            Self::Localhost(reserved) => {
+                let ports = LocalPorts::reserve_in(HTTP_PORT..LOCAL_PORTS.start, 1)?;
+                let addresses = Addresses::at(Ipv4Addr::LOCALHOST, ports.first);
+                reserved.push(ports);
+                Ok(addresses)
             }
             Self::Namespaces(namespaces) => {
                 namespaces.add(index)?;
@@ -144,10 +173,21 @@ mod tests {
     }
 
     #[test]
+    fn concurrent_reservations_do_not_overlap() {
+        let reserve = |nodes| Ok((LocalPorts::reserve(nodes)?, nodes));
+        let mut ranges = crate::clients::run_clients((1..=4).cycle().take(16), reserve).unwrap();
+        ranges.sort_by_key(|(ports, _)| ports.first);
+        for ((ports, nodes), (next, _)) in ranges.iter().zip(&ranges[1..]) {
+            assert!(ports.first + nodes * PORT_STEP <= next.first, "{} and {}", ports.first, next.first);
+        }
+    }
+
+    #[test]
     fn skips_port_in_use() {
         let mut network = Network::localhost();
         let first = network.addresses(0).unwrap();
         let _taken = TcpListener::bind(first.http).unwrap();
+        drop(network);
         let second = Network::localhost().addresses(0).unwrap();
         assert_ne!(first.http, second.http);
     }

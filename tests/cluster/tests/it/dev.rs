@@ -2,41 +2,33 @@
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use shardloom_harness::cluster::READY_TIMEOUT;
 use shardloom_harness::http::HttpClient;
+use shardloom_harness::network::LocalPorts;
 use shardloom_harness::process::clean_environment;
 use shardloom_harness::{artefacts, until, wait};
 
 /// Timeout for a process to exit after a signal.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(30);
 const NODES: u16 = 3;
-/// Total nodes of the clusters that this process has started.
-static NODES_STARTED: AtomicU16 = AtomicU16::new(0);
 
 /// A `shardloom dev` process and its cluster directory. The process is killed on drop.
 struct DevProcess {
     directory: tempfile::TempDir,
-    port: u16,
+    ports: LocalPorts,
     child: Option<Child>,
 }
 
 impl DevProcess {
     fn new() -> Result<DevProcess> {
-        // Start the port search at a different offset for each process and test.
-        let nodes_started = u32::from(NODES_STARTED.fetch_add(NODES, Ordering::Relaxed));
-        let first_port = 12_000 + (std::process::id() * u32::from(NODES) + nodes_started) % 1_800 * 10;
-        let first_port = u16::try_from(first_port)?;
-        let port =
-            (first_port..32_000).step_by(10).find(|port| ports_are_free(*port)).context("no free ports")?;
-        Ok(DevProcess { directory: tempfile::tempdir()?, port, child: None })
+        Ok(DevProcess { directory: tempfile::tempdir()?, ports: LocalPorts::reserve(NODES)?, child: None })
     }
 
     fn command(&self) -> Result<Command> {
@@ -59,7 +51,7 @@ impl DevProcess {
     }
 
     fn run(&mut self, mut command: Command, nodes: u16) -> Result<()> {
-        command.args(["--http-port", &self.port.to_string()]);
+        command.args(["--http-port", &self.ports.first.to_string()]);
         let (out, err) = (File::create(self.file("out"))?, File::create(self.file("err"))?);
         self.child = Some(command.stdout(out).stderr(err).spawn().context("cannot start `shardloom dev`")?);
         self.wait_for("out", &format!("serves 16 shards on {nodes} node(s)"))
@@ -123,8 +115,10 @@ impl DevProcess {
     /// Runs the CLI against all of the original nodes. The node that is never removed is listed first,
     /// because a removed node may exit while it is responding.
     fn cli(&self, args: &[&str]) -> Result<String> {
-        let servers: Vec<String> =
-            (0..NODES).rev().map(|index| format!("http://127.0.0.1:{}", self.port + index * 10)).collect();
+        let servers: Vec<String> = (0..NODES)
+            .rev()
+            .map(|index| format!("http://127.0.0.1:{}", self.ports.first + index * 10))
+            .collect();
         let token = std::fs::read_to_string(self.data().join("node-1/admin.token"))?;
         let mut command = self.command()?;
         command.env("SHARDLOOM_SERVER", servers.join(",")).env("SHARDLOOM_ADMIN_TOKEN", token.trim());
@@ -140,7 +134,7 @@ impl DevProcess {
             let port =
                 node["http"].as_str().and_then(|http| http.rsplit(':').next()).context("no address")?;
             let id = node["id"].as_str().context("no id")?;
-            Ok(((port.parse::<u16>()? - self.port) / 10 + 1, id.to_owned()))
+            Ok(((port.parse::<u16>()? - self.ports.first) / 10 + 1, id.to_owned()))
         });
         numbered_ids.collect()
     }
@@ -171,15 +165,6 @@ impl Drop for DevProcess {
     }
 }
 
-fn ports_are_free(port: u16) -> bool {
-    let localhost = |port| (Ipv4Addr::LOCALHOST, port);
-    (0..NODES).map(|index| port + index * 10).all(|port| {
-        TcpListener::bind(localhost(port)).is_ok()
-            && UdpSocket::bind(localhost(port + 1)).is_ok()
-            && UdpSocket::bind(localhost(port + 2)).is_ok()
-    })
-}
-
 /// Runs a command that must fail, and returns its error.
 fn cli_error(dev: &DevProcess, args: &[&str]) -> Result<String> {
     match dev.cli(args) {
@@ -199,14 +184,14 @@ fn prints_sign_in_link_only_for_new_token() -> Result<()> {
     dev.start(NODES)?;
     dev.wait_for("out", "data directory:")?;
     let output = dev.read_output("out");
-    let host = format!("shardloom.localhost:{}", dev.port);
+    let host = format!("shardloom.localhost:{}", dev.ports.first);
     let prefix = format!("sign in: http://{host}/#token=");
     let token = output.lines().find_map(|line| line.strip_prefix(&prefix));
     let token = token.with_context(|| format!("no sign-in link in: {output}"))?;
 
     // Browsers resolve the link's hostname to loopback, but the system resolver may not.
     let http = HttpClient::new();
-    let url = format!("http://127.0.0.1:{}/v1/me", dev.port);
+    let url = format!("http://127.0.0.1:{}/v1/me", dev.ports.first);
     let reply = http.request("GET", url).header("host", &host).token(token).send()?.ensure_ok()?;
     ensure!(reply.json::<Value>()?["role"] == "admin", "{}", reply.text());
     dev.stop()?;
@@ -297,7 +282,7 @@ fn grants_reach_localhost_but_not_nodes() -> Result<()> {
     command.arg("--data").arg(dev.data());
     dev.run(command, 1)?;
     let host = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
-    let (host_address, node) = (host.local_addr()?.to_string(), format!("127.0.0.1:{}", dev.port));
+    let (host_address, node) = (host.local_addr()?.to_string(), format!("127.0.0.1:{}", dev.ports.first));
     let component = artefacts::guest("web-faulty")?.display().to_string();
     let grants = [&host_address, &node].map(|address| format!("--grant=http:{address}"));
     dev.cli(&["deploy", &component, "--key-from", "path:1", &grants[0], &grants[1]])?;
@@ -307,7 +292,7 @@ fn grants_reach_localhost_but_not_nodes() -> Result<()> {
         (&stream).write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 5\r\n\r\nhello")
     });
     // Use an address that a node bound only to 127.0.0.1 would not serve.
-    let url = format!("http://127.0.0.2:{}/w/web-faulty/fetch", dev.port);
+    let url = format!("http://127.0.0.2:{}/w/web-faulty/fetch", dev.ports.first);
     for (address, expected) in
         [(host_address, "200: hello"), (node, "error: ErrorCode::DestinationIpProhibited")]
     {

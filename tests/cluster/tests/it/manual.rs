@@ -13,14 +13,13 @@
 //! run in parallel.
 
 use std::fs::{self, File};
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::ops::Range;
 use std::os::unix::fs::symlink;
 use std::path::PathBuf;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use shardloom_harness::network::LocalPorts;
 use shardloom_harness::process::clean_environment;
 use shardloom_harness::{artefacts, until, wait};
 
@@ -38,12 +37,8 @@ const REMOVED: &str = "was removed from the cluster";
 const PORT_PREFIXES: [&str; 2] = ["127.0.0.1:", "--http-port "];
 /// The first port that the pages use.
 const PAGES_PORT: u16 = 7080;
-/// The range that ports are shifted into, below the ephemeral range.
-const PORTS: Range<u16> = 10_000..12_000;
-/// Number of ports reserved for each page.
-const PORTS_PER_PAGE: usize = 50;
-/// Offset of a port that no node uses. Binding it reserves the page's range.
-const RESERVE_PORT: u16 = 9;
+/// The number of nodes for which a page reserves ports.
+const NODES_PER_PAGE: u16 = 5;
 /// Fewer shards than the default, because a debug build creates them slowly.
 const SHARDS: &str = "--shards 64";
 
@@ -218,7 +213,7 @@ struct PageSession {
     directory: tempfile::TempDir,
     /// The offset that is added to the page's ports.
     port_offset: u16,
-    _reserved: UdpSocket,
+    _ports: LocalPorts,
     /// Variable assignments, which last until the end of the page.
     variables: String,
     running: Vec<(Child, PathBuf)>,
@@ -234,12 +229,12 @@ impl PageSession {
         symlink(fs::canonicalize(artefacts::binary()?)?, programs.join("shardloom"))?;
         let guests = fs::canonicalize(artefacts::guest("word-count")?)?;
         symlink(guests.parent().context("the guests have no parent directory")?, target.join("guests"))?;
-        let (port, reservation) = free_ports()?;
-        let port_offset = port - PAGES_PORT;
+        let ports = LocalPorts::reserve(NODES_PER_PAGE)?;
+        let port_offset = ports.first - PAGES_PORT;
         Ok(PageSession {
             directory,
             port_offset,
-            _reserved: reservation,
+            _ports: ports,
             variables: String::new(),
             running: Vec::new(),
         })
@@ -367,21 +362,6 @@ impl Drop for PageSession {
 fn check_success(output: &Output) -> Result<()> {
     ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     Ok(())
-}
-
-/// Returns the first port of a free range, and the socket that reserves the range.
-fn free_ports() -> Result<(u16, UdpSocket)> {
-    let localhost = |port| (Ipv4Addr::LOCALHOST, port);
-    let free = PORTS.step_by(PORTS_PER_PAGE).find_map(|port| {
-        let reservation = UdpSocket::bind(localhost(port + RESERVE_PORT)).ok()?;
-        let is_free = (0..3).map(|node| port + node * 10).all(|port| {
-            TcpListener::bind(localhost(port)).is_ok()
-                && UdpSocket::bind(localhost(port + 1)).is_ok()
-                && UdpSocket::bind(localhost(port + 2)).is_ok()
-        });
-        is_free.then_some((port, reservation))
-    });
-    free.context("no ports are free")
 }
 
 /// Adds `shift` to every port in `text`.
