@@ -54,16 +54,18 @@ impl BinaryBuilder {
     }
 
     /// Builds a dynamically linked binary, and returns its path. It shares all libraries' compilation with
-    /// [`Self::build_plain`].
+    /// [`Self::build_plain`] and `cargo build --release`.
     pub(crate) fn build_dynamic(&self) -> Result<PathBuf> {
-        self.rustc(&[]).run()?;
-        Ok(self.binary())
+        let target = self.foreign_target()?;
+        self.rustc(target, &[]).run()?;
+        Ok(self.binary(target))
     }
 
     /// Builds a binary without a profile, and returns its path.
     pub(crate) fn build_plain(&self) -> Result<PathBuf> {
-        self.cargo(None)?.run()?;
-        Ok(self.binary())
+        let target = self.foreign_target()?;
+        self.cargo(target, None)?.run()?;
+        Ok(self.binary(target))
     }
 
     /// Builds a binary with a fresh profile, and returns its path. The binary must be able to run on this
@@ -71,11 +73,14 @@ impl BinaryBuilder {
     pub(crate) fn build_with_profile(&self) -> Result<PathBuf> {
         let merger = self.find_profdata()?;
         let counts = self.directory.join("training");
-        self.cargo(Some(("generate", &counts)))?.env("SHARDLOOM_TRAINING", "1").run()?;
+        // With an explicit target, the flags of a profile do not apply to build scripts.
+        let target = Some(self.target.as_str());
+        self.cargo(target, Some(("generate", &counts)))?.env("SHARDLOOM_TRAINING", "1").run()?;
         if counts.exists() {
             fs::remove_dir_all(&counts).with_context(|| counts.display().to_string())?;
         }
-        training::run(&self.binary()).context("the training has failed; --no-training builds without it")?;
+        training::run(&self.binary(target))
+            .context("the training has failed; --no-training builds without it")?;
         let merged_profile = self.directory.join("training.profdata");
         step::program(
             merger,
@@ -85,8 +90,8 @@ impl BinaryBuilder {
         // Cargo tracks a profile by its file name, not its contents.
         let profile = counts.join(digest(&fs::read(&merged_profile)?)).with_extension("profdata");
         fs::rename(&merged_profile, &profile).with_context(|| profile.display().to_string())?;
-        self.cargo(Some(("use", &profile)))?.run()?;
-        Ok(self.binary())
+        self.cargo(target, Some(("use", &profile)))?.run()?;
+        Ok(self.binary(target))
     }
 
     /// Returns the path of `llvm-profdata`, which must come from the compiler's own LLVM.
@@ -99,10 +104,15 @@ impl BinaryBuilder {
         Ok(merger)
     }
 
+    /// Returns the target triple, unless it is that of this machine.
+    fn foreign_target(&self) -> Result<Option<&str>> {
+        Ok((self.architecture != Architecture::native()?).then_some(&self.target))
+    }
+
     /// Returns the build step. `profile` is the mode (`generate` or `use`) and the profile's path.
-    fn cargo(&self, profile: Option<(&str, &Path)>) -> Result<CommandStep> {
+    fn cargo(&self, target: Option<&str>, profile: Option<(&str, &Path)>) -> Result<CommandStep> {
         let link_resolver = format!("-Clink-arg={}", self.resolver.display());
-        let mut build = self.rustc(&["-Ctarget-feature=+crt-static", &link_resolver]);
+        let mut build = self.rustc(target, &["-Ctarget-feature=+crt-static", &link_resolver]);
         if let Some((verb, path)) = profile {
             build = build.env("CARGO_ENCODED_RUSTFLAGS", format!("-Cprofile-{verb}={}", path.display()));
         }
@@ -114,17 +124,19 @@ impl BinaryBuilder {
     }
 
     /// Returns a release build whose `flags` apply only to the binary's own crate.
-    fn rustc(&self, flags: &[&str]) -> CommandStep {
-        let args = ["rustc", "--release", "--locked", "--package", "shardloom", "--bin", "shardloom"];
-        // With an explicit target, the flags of a profile do not apply to build scripts.
-        step::cargo([&args[..], &["--target", &self.target, "--"], flags].concat())
+    fn rustc(&self, target: Option<&str>, flags: &[&str]) -> CommandStep {
+        let mut args = vec!["rustc", "--release", "--locked", "--package", "shardloom", "--bin", "shardloom"];
+        if let Some(target) = target {
+            args.extend(["--target", target]);
+        }
+        step::cargo([&args[..], &["--"], flags].concat())
             .env("CARGO_TARGET_DIR", &self.directory)
             // Packages do not include debug information.
             .env("CARGO_PROFILE_RELEASE_DEBUG", "false")
     }
 
-    fn binary(&self) -> PathBuf {
-        self.directory.join(&self.target).join("release/shardloom")
+    fn binary(&self, target: Option<&str>) -> PathBuf {
+        self.directory.join(target.unwrap_or_default()).join("release/shardloom")
     }
 }
 
