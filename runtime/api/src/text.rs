@@ -46,14 +46,14 @@ pub fn confusable_hint(text: &str) -> String {
     })
 }
 
-/// Escapes all control characters except tabs.
+/// Escapes all control and [layout](is_layout) characters except tabs.
 pub fn escape_line(text: &str) -> Cow<'_, str> {
     escape_controls(text, |character| character == '\t')
 }
 
 /// Escapes all control characters except newlines and tabs.
 pub fn escape_multiline(text: &str) -> Cow<'_, str> {
-    escape_controls(text, |character| matches!(character, '\n' | '\t'))
+    escape_controls(text, |character| matches!(character, '\n' | '\t') || is_layout(character))
 }
 
 /// Escapes bytes reversibly. A backslash is doubled, and each byte that is not printable becomes `\xNN`.
@@ -97,7 +97,8 @@ pub fn is_layout(character: char) -> bool {
 }
 
 fn escape_controls(text: &str, is_allowed: impl Fn(char) -> bool) -> Cow<'_, str> {
-    let is_safe = |character: char| !character.is_control() || is_allowed(character);
+    let is_safe =
+        |character: char| !(character.is_control() || is_layout(character)) || is_allowed(character);
     if text.chars().all(is_safe) {
         return Cow::Borrowed(text);
     }
@@ -154,6 +155,7 @@ mod tests {
     fn escapes_control_characters() {
         assert_eq!(escape_line("grün\t"), "grün\t");
         assert_eq!(escape_line("a\n2026 ERROR b\u{1b}[31m"), "a\\n2026 ERROR b\\u{1b}[31m");
+        assert_eq!(escape_line("a\u{202e}b\u{2028}"), r"a\u{202e}b\u{2028}");
         assert_eq!(escape_multiline("a\tb\n\u{7}"), "a\tb\n\\u{7}");
     }
 }

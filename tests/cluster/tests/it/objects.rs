@@ -30,6 +30,8 @@ fn check_objects(cluster: &Cluster) -> Result<()> {
         ensure!(listing.lines().collect::<Vec<_>>() == keys(), "{listing}");
         Ok(())
     })?;
+    let listing = cluster.cli(&["objects", "carts", "--prefix", "none"])?;
+    ensure!(listing.is_empty(), "a script would read this as a key: {listing}");
     for (number, key) in keys().iter().enumerate() {
         let rows_text =
             cluster.call(number % cluster.size(), "carts", key, "", b"scan - - 10")?.ensure_ok()?.text();

@@ -65,17 +65,21 @@ impl Objects {
         }
         let response = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
         global.output().print(&response.json, || {
-            let text: String = if response.value.bytes.is_empty() {
+            if response.value.bytes.is_empty() {
                 response.value.objects.iter().map(|key| format!("{}\n", escape_line(key))).collect()
             } else {
                 size_table(&response.value, "SIZE")
-            };
-            if text.is_empty() && response.value.unknown_shards == 0 { "no objects\n".into() } else { text }
+            }
         })?;
         output::ensure_complete(response.value.unknown_shards)?;
-        if let Some(next) = response.value.next.filter(|_| !global.output().is_json()) {
-            // Standard output has only keys, so that a script can read them.
+        if global.output().is_json() {
+            return Ok(());
+        }
+        // Standard output has only keys, so that a script can read them.
+        if let Some(next) = response.value.next {
             output::print_stderr(next_page_hint("--after", &[next]).trim_end());
+        } else if response.value.objects.is_empty() {
+            output::print_stderr("no objects");
         }
         Ok(())
     }
