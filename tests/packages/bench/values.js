@@ -27,9 +27,9 @@ async function deploy(name, ...flags) {
 }
 
 try {
-  await deploy("document");
+  await deploy("values");
   const rounds = [];
-  while (rounds.length < ROUNDS) rounds.push(await node.call("document", "key", "costs", [REPEATS]));
+  while (rounds.length < ROUNDS) rounds.push(await node.call("values", "key", "costs", [REPEATS]));
   const median = (name) => rounds.map((round) => round[name]).sort((one, other) => one - other)[ROUNDS >> 1];
   for (const [own, native] of [["get", "parse"], ["set", "stringify"]]) {
     console.log(`${own}: ${median(own)} µs, ${(median(own) / median(native)).toFixed(1)} times JSON.${native}`);

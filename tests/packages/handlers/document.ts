@@ -1,35 +1,48 @@
-// A class with a document of 10 KB, which has non-ASCII text and nulls.
+// A Yjs document that is saved with a debounce, and counts the losses of its memory.
 
-import { call, Durable } from "@shardloom/guest";
-
-const initial = () => ({
-  revision: 0,
-  items: Array.from({ length: 100 }, (_, id) => ({ id, title: `Übung ${id}: a café in 東京, with a few more words`, assignee: null, done: id % 3 === 0 })),
-});
-type Content = ReturnType<typeof initial>;
+import { call, Conflict, Durable, query } from "@shardloom/guest";
+import debounce from "lodash/debounce.js";
+import * as Y from "yjs";
 
 export default class Document extends Durable {
-  @call add(amount: number): number {
-    const content = this.state.get<Content>("content") ?? initial();
-    content.revision += amount;
-    this.state.set("content", content);
-    return content.revision;
+  static settings = { resident: true, background: true };
+
+  private doc?: Y.Doc;
+
+  authorize(method: string) {
+    return method !== "forbidden";
   }
 
-  /** Returns the microseconds that each operation takes. */
-  @call costs(repeats: number): Record<string, number> {
-    const content = initial();
-    const text = JSON.stringify(content);
-    function time(operation: () => unknown): number {
-      const start = Date.now();
-      for (let count = 0; count < repeats; count++) operation();
-      return ((Date.now() - start) * 1000) / repeats;
+  @call type(text: string, debounceMs: number) {
+    if (this.doc === undefined) {
+      const doc = (this.doc = this.load());
+      doc.on("update", debounce(() => this.state.setBytes("doc", Y.encodeStateAsUpdate(doc)), debounceMs));
     }
-    return {
-      stringify: time(() => JSON.stringify(content)),
-      set: time(() => this.state.set("content", content)),
-      parse: time(() => JSON.parse(text)),
-      get: time(() => this.state.get("content")),
-    };
+    this.doc.getText().insert(this.doc.getText().length, text);
+    return this.doc.getText().toString();
+  }
+
+  @call forbidden() {}
+
+  @call reject() {
+    throw new Conflict("rejected");
+  }
+
+  @query saved() {
+    return this.load().getText().toString();
+  }
+
+  @query resets() {
+    return this.state.get<number>("resets") ?? 0;
+  }
+
+  onReset() {
+    this.state.set("resets", this.resets() + 1);
+  }
+
+  private load() {
+    const [doc, stored] = [new Y.Doc(), this.state.getBytes("doc")];
+    if (stored) Y.applyUpdate(doc, stored);
+    return doc;
   }
 }

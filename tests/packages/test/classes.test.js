@@ -5,6 +5,7 @@ import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { after, before, test } from "node:test";
 
+import { ClusterPin } from "../../../sdk/client-javascript/cluster-pin.js";
 import { diagnoseHandshake } from "../../../sdk/client-javascript/socket-connection.js";
 import { classScenarios } from "../../../sdk/javascript/test/classes/scenarios.js";
 import { until } from "../../page/nodes.js";
@@ -117,7 +118,8 @@ test("a subscriber passes arguments in the URL, and gets committed events but no
 });
 
 test("a browser's client learns why its handshake failed", async () => {
-  const diagnose = (name) => diagnoseHandshake({ url: node.url(`/v1/call/probe/diagnosed?name=${name}`), silence: 30_000 }, new AbortController().signal);
+  const pin = new ClusterPin(1);
+  const diagnose = (name) => diagnoseHandshake({ url: node.url(`/v1/call/probe/diagnosed?name=${name}`), silence: 30_000, pin }, new AbortController().signal);
   const { failure, isPermanent } = await diagnose("eve");
   assert.deepEqual([failure.code, failure.detail, isPermanent], ["failed", "not authorized to connect", true]);
   // If the class would accept the socket, the failure was temporary.
