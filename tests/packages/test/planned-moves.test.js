@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Client } from "../../../sdk/client-javascript/client.js";
 import { until } from "../../page/nodes.js";
@@ -9,6 +10,8 @@ import { startMock } from "../mocks/server.js";
 import { TestNode } from "../node.js";
 
 const STEP_MS = 20_000;
+/** The age from which a move waits for any call. */
+const LONG_CALL_MS = 1000;
 const RUNS = 24;
 /** Longer than a node's report that it is compiling stays valid. */
 const STABLE_MS = 4000;
@@ -41,6 +44,7 @@ describe("a planned move", { timeout: 900_000 }, () => {
     const runs = Array.from({ length: RUNS }, (_, index) => client.object("cases", `${prefix}-${index}`));
     await Promise.all(runs.map((run) => run.start("count", `${mock.url}/${prefix}`)));
     await until("the requests", () => requests(prefix).length === RUNS);
+    await sleep(LONG_CALL_MS);
     return runs;
   }
 
