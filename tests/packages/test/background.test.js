@@ -63,6 +63,14 @@ describe("background work", { timeout: 900_000 }, () => {
     assert.equal(channel.closes[0], 1012);
   });
 
+  it("saves while the workload is paused", async (test) => {
+    await node.cluster.command("pause", "document");
+    test.after(() => node.cluster.command("resume", "document"));
+    const document = client.object("document", "paused");
+    await document.type("a", 200);
+    await until("the save", async () => (await document.saved()) === "a");
+  });
+
   it("runs onReset once for each loss of memory", async () => {
     const document = client.object("document", "reset");
     await document.type("a", NEVER_MS);

@@ -19,6 +19,7 @@ use shardloom_control::{
 };
 use shardloom_control::{Fences, FunctionLock};
 use shardloom_objects::messages::RestoreHistory;
+use shardloom_objects::timers::RESTORING;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::key_from::KeyFrom;
@@ -30,6 +31,9 @@ use shardloom_sharding::protocol::leader::MoveCounters;
 use shardloom_sharding::protocol::lease::{IMPLICIT_TIMING, LeaseBound};
 use shardloom_sharding::protocol::timing::{Time, add_drift_margin};
 use shardloom_sharding::route::{HandoverStatus, LeaderStatus, LeaseStatus, ShardView};
+
+/// The timer with which the JavaScript SDK runs the timeouts of a resident object.
+pub const WAKE_TIMER: &str = "$wake";
 
 /// A consistent snapshot of the cluster, replaced as a whole on every change.
 #[derive(Debug, Clone)]
@@ -418,6 +422,16 @@ impl View {
     /// Returns whether a workload's timers and incoming messages must wait.
     pub fn is_paused_or_fenced(&self, workload: &str) -> bool {
         self.paused.contains(workload) || self.fences.covers(workload)
+    }
+
+    /// Returns whether a pause or a fence holds a timer.
+    pub fn holds_timer(&self, workload: &Workload, timer: &str) -> bool {
+        match timer {
+            RESTORING => false,
+            // A paused workload serves calls. Their timeouts are in memory, and would be lost if they waited.
+            WAKE_TIMER if workload.spec.resident => self.fences.covers(&workload.name),
+            _ => self.is_paused_or_fenced(&workload.name),
+        }
     }
 
     /// Returns the member with this hostname. A member's hostname serves its health checks, API and

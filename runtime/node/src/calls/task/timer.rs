@@ -53,7 +53,7 @@ impl ShardTask {
         let (cluster, shard) = (&self.context.cluster, ShardEpoch { shard: self.shard, epoch: cx.epoch() });
         if command.act == TimerAction::Fire
             && command.name != RESTORING
-            && (cluster.view().is_paused_or_fenced(&cx.workload.name)
+            && (cluster.view().holds_timer(cx.workload, &command.name)
                 || cluster.long_calls().defers(shard, &cx.workload.name))
         {
             return CallCompletion::without_writes(

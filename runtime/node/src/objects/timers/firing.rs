@@ -26,8 +26,8 @@ use crate::cluster::state::ShardState;
 use crate::cluster::workload_state::WorkloadState;
 use crate::objects::live::closed_sockets;
 use crate::server::NodeServer;
-use crate::view::View;
 use crate::view::owned_shards::OwnedShards;
+use crate::view::{View, WAKE_TIMER};
 
 /// Delay before rechecking whether this node serves a shard that it owns.
 const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -198,23 +198,37 @@ impl TimerDriver<'_> {
     /// Reads the page for a scan. Returns `None` if nothing may run at the moment.
     fn read(&mut self, location: &WorkloadShard, scan: &TimerScan) -> Option<TimerPage> {
         let view = self.server.cluster.view();
-        if !view.workloads.contains_key(&*location.workload) {
+        let Some(workload) = view.workloads.get(&*location.workload) else {
             // The workload is opened again when it is redeployed, however soon that happens.
             self.workloads.remove(&*location.workload);
             return Some(TimerPage::default());
-        }
+        };
         let Some(state) = self.state(location.shard) else {
             // Likewise, the shard is opened again when it is served.
             self.needs_open |= self.shards.close(location.shard);
             return Some(TimerPage::default());
         };
         let rows = WorkloadState::new(state, Arc::clone(&location.workload));
-        let page = scan.read(&rows, self.now());
+        let mut page = scan.read(&rows, self.now());
         if let Err(error) = &page {
             tracing::warn!(shard = %location.shard, workload = &*location.workload, %error, "failed to read \
                 timers");
         }
-        let may_run = !view.is_paused_or_fenced(&location.workload) && !view.is_local_disk_full();
+        let workload = workload.on_shard(location.shard);
+        let mut is_held = view.is_paused_or_fenced(&workload.name);
+        if is_held
+            && !view.holds_timer(&workload, WAKE_TIMER)
+            && !matches!(scan, TimerScan::Early(_))
+            && let Ok(page) = &mut page
+        {
+            // Skip the held timers, which the end of the pause scans again.
+            page.firing.retain(|row| {
+                parse_due_row(row).is_some_and(|(_, timer)| !view.holds_timer(&workload, timer.name))
+            });
+            self.workloads.entry(workload.name.clone()).and_modify(|is_paused| *is_paused = true);
+            is_held = false;
+        }
+        let may_run = !is_held && !view.is_local_disk_full();
         let page = page.ok().filter(|page| may_run || page.firing.is_empty());
         if page.is_none() {
             self.fire_restore_timer(location, &rows);
