@@ -8,12 +8,13 @@ use shardloom_objects::StateError;
 use shardloom_objects::queries::InvocationKind;
 use shardloom_objects::transaction::Transaction;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
+use tokio::sync::oneshot;
 use wasmtime_wasi::{WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
 use crate::bindings::shard_handler as wit;
 use crate::buckets::Buckets;
-use crate::call::Request;
+use crate::call::{Reply, Request};
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;
@@ -72,6 +73,8 @@ pub(crate) struct Guest {
     pub(crate) saw_transient_error: bool,
     /// Whether the current call has discarded its changes.
     pub(crate) has_discarded: bool,
+    /// Receives the response of the next HTTP call, if the guest continues to run after it.
+    pub(crate) early_reply: Option<oneshot::Sender<Reply>>,
     pub(crate) spans: SpanSink,
     pub(crate) trace: CallTrace,
     /// The WASI state, created on first use. Most guests never use it.

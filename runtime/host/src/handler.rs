@@ -13,6 +13,7 @@ use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::queries::InvocationKind;
 use shardloom_objects::transaction::Transaction;
 use shardloom_protocol::digest::Digest;
+use tokio::sync::oneshot;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
 
@@ -199,6 +200,7 @@ impl HandlerInstance {
             recipients,
             saw_transient_error: false,
             has_discarded: false,
+            early_reply: None,
             spans,
             trace: CallTrace::default(),
             wasi: None,
@@ -321,6 +323,14 @@ impl HandlerInstance {
             (self, output)
         });
         background::run(clock, call).await
+    }
+
+    /// Returns a receiver that gets the next call's complete response if the guest still has tasks running.
+    /// Only the response of a stateless instance may be sent then, because it has nothing to commit.
+    pub fn early_reply(&mut self) -> oneshot::Receiver<Reply> {
+        let (sender, receiver) = oneshot::channel();
+        self.store.data_mut().early_reply = Some(sender);
+        receiver
     }
 
     /// Returns whether a send or query in the last call failed with a transient error, such as a workload

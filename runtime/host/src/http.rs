@@ -8,6 +8,7 @@
 mod streamed;
 
 use std::convert::Infallible;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::{Either, Ready, poll_fn, ready, select};
@@ -15,6 +16,7 @@ use http::HeaderMap;
 use http_body_util::combinators::WithTrailers;
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use tokio::sync::oneshot;
+use tokio::time::timeout;
 use wasmtime::Store;
 use wasmtime::component::{Component, InstancePre, ResourceTable};
 use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
@@ -32,6 +34,10 @@ const INCOMPLETE_BODY: &str = "the response body is incomplete";
 
 /// The error message for a missing response.
 const NO_RESPONSE: &str = "the component returned no response";
+
+/// How long a complete response waits for the component's tasks before it is sent early. Most components only
+/// clean up, and their instance is then free for the client's next request.
+const CLEANUP_WAIT: Duration = Duration::from_millis(10);
 
 /// A fully buffered request body.
 type BufferedBody = WithTrailers<Full<Bytes>, Ready<Option<Result<HeaderMap, Infallible>>>>;
@@ -170,6 +176,7 @@ async fn call_p3(
     request: http::Request<BufferedBody>,
     options: ResponseOptions,
 ) -> wasmtime::Result<GuestOutcome> {
+    let early_reply = store.data_mut().early_reply.take();
     let run = store.run_concurrent(async |accessor| {
         let request = accessor.with(|mut store| {
             let view = store.data_mut().http();
@@ -189,7 +196,13 @@ async fn call_p3(
         if matches!(result, Err(CallError::Limit(_))) {
             return Ok(GuestOutcome { result, usable: false });
         }
-        poll_fn(|context| accessor.poll_no_interesting_tasks(context)).await;
+        let tasks_done = || poll_fn(|context| accessor.poll_no_interesting_tasks(context));
+        if let (Some(sender), Ok(reply)) = (early_reply, &result)
+            && timeout(CLEANUP_WAIT, tasks_done()).await.is_err()
+        {
+            let _ = sender.send(reply.clone());
+        }
+        tasks_done().await;
         Ok(GuestOutcome { result, usable: true })
     });
     run.await?

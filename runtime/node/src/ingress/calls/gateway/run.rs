@@ -1,5 +1,6 @@
 //! Runs a request in a gateway's handler, and records the result.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -138,10 +139,13 @@ async fn start(
         match streams {
             Some(streams) => Box::pin(run.stream(instance, streams, reply)).await,
             None => {
-                let result = run.call(instance, &gateway).await;
+                let mut reply = Some(reply);
+                let result = run.call(instance, &gateway, &mut reply).await;
                 // The client's next request must find the permit free.
                 drop((permit, reservation));
-                let _ = reply.send(result);
+                if let Some(reply) = reply {
+                    let _ = reply.send(result);
+                }
             }
         }
     }));
@@ -149,13 +153,28 @@ async fn start(
 }
 
 impl HandlerRun {
-    async fn call(self, mut instance: GatewayInstance, gateway: &Gateway) -> RunResult {
-        let call = instance.handler.call_owned(
-            to_host_request(&self.request),
-            self.deadline.into_std(),
-            Arc::new(NoState),
-        );
-        let (handler, output) = call.await;
+    /// Runs the handler to its end. Takes `reply` if the response is complete before the handler's other tasks.
+    async fn call(
+        self,
+        mut instance: GatewayInstance,
+        gateway: &Gateway,
+        reply: &mut Option<oneshot::Sender<RunResult>>,
+    ) -> RunResult {
+        let early_reply = instance.handler.early_reply();
+        let (request, deadline) = (to_host_request(&self.request), self.deadline.into_std());
+        let mut call = pin!(instance.handler.call_owned(request, deadline, Arc::new(NoState)));
+        let (handler, output) = tokio::select! {
+            biased;
+            end = &mut call => end,
+            Ok(response) = early_reply => {
+                if let Some(reply) = reply.take() {
+                    let location = self.location();
+                    let result = outcome::classify(Ok(response));
+                    let _ = reply.send(result.map(|result| CallResponse { location, result }));
+                }
+                call.await
+            }
+        };
         instance.handler = handler;
         let result = self.finish(output.result);
         gateway.release(instance);
@@ -190,18 +209,14 @@ impl HandlerRun {
     /// Records the guest's result, and converts it for the client.
     fn finish(&self, result: Result<Reply, CallError>) -> RunResult {
         let error = result.as_ref().err().cloned();
-        let version = self.version.version;
-        let reply_source = ReplySource::Now;
-        // A gateway runs on no shard, so it has no epoch.
-        let epoch = Epoch(0);
         match outcome::classify(result) {
             Ok(answer) => {
+                let location = self.location();
+                let CallLocation { epoch, version, reply_source, .. } = location;
                 let outcome =
                     CallOutcome::Ran { epoch, version, given: reply_source, answer: answer.clone() };
                 let failure = (is_version_error(&outcome) == Some(true)).then(|| describe_failure(&answer));
                 self.record(&outcome, failure.map(|(name, reason)| self.report(name, reason, None)));
-                let node = self.server.cluster.view().this_node;
-                let location = CallLocation { node, shard: ShardId(0), epoch, version, reply_source };
                 Ok(CallResponse { location, result: answer })
             }
             Err(mut problem) => {
@@ -215,6 +230,17 @@ impl HandlerRun {
                 // Each inner call is its own transaction, so nothing is rolled back.
                 Err(if self.egress.has_sent() { problem.executed(Executed::Unknown) } else { problem })
             }
+        }
+    }
+
+    /// A gateway runs on no shard, so its shard and epoch are zero.
+    fn location(&self) -> CallLocation {
+        CallLocation {
+            node: self.server.cluster.view().this_node,
+            shard: ShardId(0),
+            epoch: Epoch(0),
+            version: self.version.version,
+            reply_source: ReplySource::Now,
         }
     }
 
