@@ -6,6 +6,7 @@ import { exchange } from "./exchange.js";
 import { FetchError } from "./fetch-error.js";
 import { HOP_BY_HOP } from "./header-pairs.js";
 import { withReadAhead } from "./read-ahead.js";
+import { BODY_HEADERS, CREDENTIAL_HEADERS, REDIRECTS_MAX, redirectsToGet } from "./redirects.js";
 import { RequestQueue } from "./request-queue.js";
 import { expectCall } from "./starting.js";
 import { Body } from "./web/body.js";
@@ -17,13 +18,11 @@ import { Request } from "./web/request.js";
 import { BODILESS, REDIRECTS, Response, asFetched } from "./web/response.js";
 import { URL } from "./web/url.js";
 
-/** As many as the standard follows. */
-const REDIRECTS_MAX = 20;
-/** Headers that are for one host alone. */
-const PRIVATE = ["authorization", "cookie"];
-const OF_BODY = ["content-encoding", "content-language", "content-length", "content-location", "content-type"];
 /** Some servers reject requests without these. Decompression is slow in an interpreter, so none is asked for. */
 const DEFAULT_HEADERS = [["accept", "*/*"], ["accept-encoding", "identity"], ["user-agent", "shardloom"]];
+const NO_CACHE = [["cache-control", "no-cache"], ["pragma", "no-cache"]];
+/** The headers that the standard adds for each `cache` mode. */
+const CACHE_HEADERS = { "no-store": NO_CACHE, reload: NO_CACHE, "no-cache": [["cache-control", "max-age=0"]] };
 const CONTENT_CODINGS = new Map([["gzip", "gzip"], ["x-gzip", "gzip"], ["deflate", "deflate"]]);
 
 export function fetch(input, init = undefined) {
@@ -39,7 +38,7 @@ async function fetched(call, input, init, stack) {
   if (request.integrity !== "") throw new TypeError("fetch does not support the option `integrity`");
   signal.throwIfAborted();
   if (request.url.startsWith("data:")) return asFetched(responseOfDataUrl(request.url), request.url, false);
-  for (const [name, value] of DEFAULT_HEADERS) if (!headers.has(name)) headers.set(name, value);
+  for (const [name, value] of DEFAULT_HEADERS.concat(CACHE_HEADERS[request.cache] ?? [])) if (!headers.has(name)) headers.set(name, value);
   for (const name of HOP_BY_HOP) headers.delete(name);
   let [method, url, content] = [request.method, plainUrl(request.url) ?? addressOf(request.url), request[TAKE_CONTENT]()];
   function errorOf(code, detail) {
@@ -64,13 +63,13 @@ async function fetched(call, input, init, stack) {
     answer.body.cancel();
     if (request.redirect === "error") throw errorOf("HTTP-protocol-error", 'received a redirect, but `redirect` is "error"');
     if (redirects === REDIRECTS_MAX) throw errorOf("loop-detected", `redirected more than ${REDIRECTS_MAX} times`);
-    if (answer.status === 303 ? method !== "HEAD" : answer.status < 303 && method === "POST") {
+    if (redirectsToGet(answer.status, method)) {
       [method, content] = ["GET", new Uint8Array()];
-      for (const name of OF_BODY) headers.delete(name);
+      for (const name of BODY_HEADERS) headers.delete(name);
     }
     if (!(content instanceof Uint8Array)) throw errorOf("HTTP-protocol-error", "received a redirect, but a streamed body cannot be sent again");
     const next = addressOf(location, url.href);
-    if (next.origin !== url.origin) for (const name of PRIVATE) headers.delete(name);
+    if (next.origin !== url.origin) for (const name of CREDENTIAL_HEADERS) headers.delete(name);
     // A redirect must not reach an object, even if it comes from a component that the gateway has called.
     headers.delete("shardloom-subject");
     url = next;

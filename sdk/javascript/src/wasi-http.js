@@ -14,13 +14,14 @@ import { IncomingBody, OutgoingBody, fieldsOf, pairsOf } from "./wasi-message.js
 
 /**
  * Creates the component's export. `answer` takes the request's head, its `IncomingBody` and `waitUntil`. The call lasts
- * until the response body has been written, and the promises passed to `waitUntil` have settled.
+ * until the response body has been written, and the promises passed to `waitUntil` have settled. With `repliesEarly`, the
+ * body ends without waiting for them.
  */
-export function handlerOf(answer) {
-  return { handle: (incoming) => new Promise((respond, fail) => serveRequest(incoming, answer, respond).catch(fail)) };
+export function handlerOf(answer, { repliesEarly = false } = {}) {
+  return { handle: (incoming) => new Promise((respond, fail) => serveRequest(incoming, answer, respond, repliesEarly).catch(fail)) };
 }
 
-async function serveRequest(incoming, answer, respond) {
+async function serveRequest(incoming, answer, respond, repliesEarly) {
   const busy = runHousekeeping();
   if (busy !== undefined) await busy;
   const call = beginCall();
@@ -33,7 +34,8 @@ async function serveRequest(incoming, answer, respond) {
     const waitUntil = (task) => void tasks.push(Promise.resolve(task).catch((error) => report("a waitUntil task failed", error)));
     const [response, body] = await call.until(responseTo(call, () => answer(head, content, waitUntil)));
     respond(response);
-    await call.until(body.write(tasks).catch((error) => report("the response body failed", error)));
+    await call.until(body.write(repliesEarly ? [] : tasks).catch((error) => report("the response body failed", error)));
+    if (repliesEarly) for (const task of tasks) await call.until(task);
   } finally {
     call.end();
   }

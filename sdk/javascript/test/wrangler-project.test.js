@@ -22,6 +22,7 @@ const CONFIG = { name: "chat", main: "src/worker.js", compatibility_date: "2026-
 class Project {
   root = mkdtempSync(join(SCRATCH, "my project-"));
   output = join(this.root, ".shardloom/wrangler");
+  env = { ...process.env };
 
   constructor(fields, files) {
     mkdirSync(this.output, { recursive: true });
@@ -40,7 +41,7 @@ class Project {
   }
 
   #run(script, ...args) {
-    return spawnSync(process.execPath, [fileURLToPath(new URL(`../bin/${script}`, import.meta.url)), ...args], { cwd: this.output, encoding: "utf8" });
+    return spawnSync(process.execPath, [fileURLToPath(new URL(`../bin/${script}`, import.meta.url)), ...args], { cwd: this.output, env: this.env, encoding: "utf8" });
   }
 
   translate() {
@@ -92,6 +93,7 @@ test("mistakes and unsupported fields fail by name", () => {
     [/migrations\[0\].renamed_classes is not supported/, { migrations: [{ renamed_classes: [{ from: "Hall", to: "Room" }] }] }],
     [/class_name is Hall, which no migration creates/, { durable_objects: withClass("Hall").durable_objects }],
     [/script_name is not supported/, { durable_objects: { bindings: [{ name: "ROOMS", class_name: "Room", script_name: "other" }] } }],
+    [/ROOMS is the name of several/, { vars: { ROOMS: "3" } }],
     [/dist does not exist/, { assets: { directory: "dist" } }],
     [/admin.index.html would be served without the Worker/, { assets: { directory: "dist", run_worker_first: ["/admin"] } }, site],
     [/\.assetsignore is not supported/, { assets: { directory: "dist" } }, { "dist/.assetsignore": "secret.txt" }],
@@ -103,6 +105,15 @@ test("fields and files without an effect get a note", () => {
   const fields = { observability: { enabled: true }, routes: ["chat.example/*"], r2_buckets: [{ binding: "FILES" }], assets: { directory: "dist" } };
   const { notes } = new Project(fields, { ".dev.vars": "KEY=1", "dist/about.html": "", "shardloom.toml": "[deploy]\nallow_missing_imports = true" }).generate();
   assert.match(notes.join("\n"), /\.dev\.vars.*observability.*routes.*FILES will throw.*about.html/s);
+});
+
+test("the selection of another configuration is reported", () => {
+  const project = new Project({}, { ".wrangler/deploy/config.json": "{}" });
+  assert.match(project.translate().stderr, /deploy.config.json is not read/);
+  project.env.CLOUDFLARE_ENV = "staging";
+  const { status, stderr } = project.translate();
+  assert.equal(status, 1);
+  assert.match(stderr, /CLOUDFLARE_ENV selects staging/);
 });
 
 test("classes can be declared in exports", () => {

@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { describe, it } from "node:test";
+import { brotliCompressSync, brotliDecompressSync, gunzipSync, gzipSync } from "node:zlib";
 
 import { Comparison } from "../comparison.js";
 
@@ -21,6 +22,20 @@ describe("cloudflare:workers", () => {
   it("has IDs, stubs, RPC, transactions and alarms", () => comparison.check((endpoint) => endpoint.json("/cases")));
 
   it("answers an uncaught error with 500", () => comparison.check(async (endpoint) => ({ status: (await endpoint.request("/throw")).status })));
+
+  it("returns the redirect of a forwarded request", () => comparison.check(async (endpoint) => ({ status: (await endpoint.request("/redirect?status=302&to=/describe")).status })));
+
+  it("sends bodies that match their content-encoding", () => comparison.check(async (endpoint) => {
+    const text = "café ".repeat(20);
+    const transcript = {};
+    for (const [coding, compress, decompress] of [["gzip", gzipSync, gunzipSync], ["br", brotliCompressSync, brotliDecompressSync]]) {
+      for (const [mode, body] of [["automatic", text], ["manual", compress(text)]]) {
+        const { headers, bytes } = await endpoint.request(`/encoded/${coding}`, { body, headers: { "accept-encoding": coding, "x-encode": mode } });
+        transcript[`${mode} ${coding}`] = `${headers["content-encoding"] ? decompress(bytes) : bytes}`;
+      }
+    }
+    return transcript;
+  }));
 
   it("names each unsupported API", async () => {
     for (const [label, error] of Object.entries(await comparison.deployment.endpoint.json("/unsupported"))) assert.ok(`${error}`.includes(label), `${label}: ${error}`);

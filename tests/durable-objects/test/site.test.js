@@ -1,7 +1,9 @@
 // Files, secrets and missing bindings, which workerd alone does not have.
 
 import assert from "node:assert/strict";
-import { resolve } from "node:path";
+import { appendFileSync, cpSync, mkdtempSync, rmSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join, resolve } from "node:path";
 import { after, before, describe, it } from "node:test";
 
 import { Nodes, until } from "../../page/nodes.js";
@@ -10,14 +12,16 @@ import { Deployment } from "../deployment.js";
 const PROJECT = resolve(import.meta.dirname, "../programs/site");
 
 describe("a Wrangler project", () => {
-  let cluster, endpoint;
+  let cluster, deployment, endpoint;
   before(async () => {
     cluster = await Nodes.start(1);
-    const deployment = new Deployment(cluster, PROJECT);
+    deployment = new Deployment(cluster, PROJECT);
     await deployment.deploy();
     ({ endpoint } = deployment);
   });
   after(() => cluster?.end());
+
+  const untilCount = (name, count) => until(`the count ${count} of ${name}`, async () => (await endpoint.json(`/read?${name}`)).object.count === count);
 
   it("serves files, and the fallback for a navigation", async () => {
     const navigate = async (path) => (await endpoint.request(path, { headers: { accept: "text/html", "sec-fetch-mode": "navigate" } })).text;
@@ -47,7 +51,49 @@ describe("a Wrangler project", () => {
 
   it("completes calls that the Worker does not await", async () => {
     await endpoint.json("/unawaited?a");
-    await until("both calls", async () => (await endpoint.json("/read?a")).object.count === 2);
+    await untilCount("a", 2);
+  });
+
+  it("responds before a waitUntil task has finished", async (t) => {
+    const streamed = mkdtempSync(join(tmpdir(), "shardloom-streamed-"));
+    t.after(() => rmSync(streamed, { recursive: true }));
+    cpSync(PROJECT, streamed, { recursive: true, filter: (path) => !path.endsWith(".shardloom") });
+    appendFileSync(join(streamed, "shardloom.toml"), "stream = true\n");
+    for (const [name, project] of Object.entries({ streamed, buffered: PROJECT })) {
+      await cluster.command("deploy", project);
+      // The task waits for the second request.
+      await endpoint.json(`/background?${name}`);
+      await endpoint.json(`/unawaited?${name}`);
+      await untilCount(name, 3);
+    }
+  });
+
+  it("runs timeouts during a pause, and alarms after it", async () => {
+    const names = Array.from({ length: 40 }, (_, number) => `paused${number}`);
+    await cluster.command("pause", "site-objects");
+    for (const name of names) await endpoint.json(`/schedule?${name}`);
+    for (const name of names) await untilCount(name, 10);
+    await cluster.command("resume", "site-objects");
+    for (const name of names) await untilCount(name, 11);
+  });
+
+  it("gives a restored copy its own name", async (t) => {
+    const backup = mkdtempSync(join(tmpdir(), "shardloom-backup-"));
+    t.after(() => rmSync(backup, { recursive: true }));
+    await endpoint.json("/unawaited?original");
+    await untilCount("original", 2);
+    await cluster.command("backup", backup);
+    const [original, copy] = [await deployment.keyOf("Vault/?original"), await deployment.keyOf("Vault/?copy")];
+    await cluster.command("restore", backup, "--workload", "site-objects", "--key", original, "--as", copy, "--yes");
+    await untilCount("copy", 2);
+    assert.equal(await endpoint.json("/name?copy"), "?copy");
+  });
+
+  it("applies a deploy's flags to the objects, or rejects them", async () => {
+    await cluster.command("deploy", PROJECT, "--config", "COLOUR=teal");
+    assert.match(await cluster.command("workloads", "site-objects", "--json"), /teal/);
+    await assert.rejects(cluster.command("deploy", PROJECT, "--limit", "deadline_ms=5"), /does not accept --limit/);
+    await assert.rejects(cluster.command("deploy", join(PROJECT, "wrangler.jsonc")), /pass the directory/);
   });
 
   it("rolls back a call whose response never ends, and logs why", async () => {

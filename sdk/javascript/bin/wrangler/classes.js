@@ -3,6 +3,7 @@
 /** @import { Table } from "./config-file.js" */
 
 const KEEP_NAME = "Objects are stored under their class name. To rename a class in the code, keep the old name here and write `export { NewName as OldName }`";
+const OLD_RENAME = "If the rename predates your first deploy to Shardloom, remove it, and create the class under its new name";
 
 /** @param {Table} config */
 function declaredClasses(config) {
@@ -11,7 +12,7 @@ function declaredClasses(config) {
   /** @type {Set<string>} */
   const deleted = new Set();
   for (const migration of config.tables("migrations")) {
-    if (migration.tables("renamed_classes").length > 0) throw migration.error("renamed_classes", `is not supported. ${KEEP_NAME}`);
+    if (migration.tables("renamed_classes").length > 0) throw migration.error("renamed_classes", `is not supported. ${OLD_RENAME}. ${KEEP_NAME}`);
     migration.only(["tag", "new_classes", "new_sqlite_classes", "deleted_classes", "renamed_classes"]);
     for (const name of migration.strings("deleted_classes")) {
       live.delete(name);

@@ -18,6 +18,8 @@ import { checkFields } from "./fields.js";
 /** @import { Table } from "./config-file.js" */
 
 const WARNING = "Generated from the Wrangler file. The next build overwrites any changes.";
+/** Frameworks write this file to make Wrangler deploy their generated configuration. */
+const REDIRECT_FILE = ".wrangler/deploy/config.json";
 
 /** @type {(from: string, to: string) => string} */
 const relativePath = (from, to) => `./${relative(from, to).replaceAll(sep, "/")}`.replace(/^\.\/(?=\.\.)/, "");
@@ -74,6 +76,7 @@ export function generateProject(root, output) {
   const name = nameOf(overrides.keys.includes("name") ? overrides : config);
   const workload = `${name}-objects`;
   const notes = [".dev.vars", ".env"].filter((file) => existsSync(join(root, file))).map((file) => `${file} is not read: set secrets on ${name} and ${workload} with \`shardloom secrets\``);
+  if (existsSync(join(root, REDIRECT_FILE))) notes.push(`${REDIRECT_FILE} is not read, so the configuration that it points to has no effect`);
   if (previous && previous.workload !== workload) notes.push(`the name has changed, so ${workload} does not have the objects of ${previous.workload}`);
 
   const allowsMissing = overrides.table("deploy").values.allow_missing_imports === true;
@@ -82,6 +85,9 @@ export function generateProject(root, output) {
   const { classes, deleted, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
   const assets = assetsOf(config, overrides.table("gateway"), { root, notes });
   const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted]);
+  const names = [options.gateway.config, options.structuredVars, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
+  const repeated = names.find((name, index) => names.indexOf(name) !== index);
+  if (repeated !== undefined) throw config.error(repeated, "is the name of several variables or bindings");
   /** @type {Omit<import("shardloom-cloudflare/manifest").Manifest, "directory">} */
   const manifest = {
     workload,
@@ -114,6 +120,8 @@ export function generateProject(root, output) {
     "objects/shardloom.toml": projectFile({ name: workload, deploy: options.objects }),
     "objects/handler.js": handlerFile([
       'import { serveObjects } from "shardloom-cloudflare/object/index.js";',
+      // A node rejects an HTTP grant for a component that cannot fetch, but only the Worker may need the grant.
+      ...(overrides.table("deploy").strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : []),
       `import { ${classes.join(", ")} } from ${JSON.stringify(relativePath(objects, main))};`,
       `export const handler = serveObjects({ ${classes.join(", ")} });`,
     ]),

@@ -5,6 +5,7 @@
 import manifest from "shardloom-cloudflare/manifest";
 
 import { setting, settings } from "../setting.js";
+import { "process.env" as processEnv } from "../web/env.js";
 import { DurableObjectNamespace } from "./namespace.js";
 import { unsupportedObject } from "./unsupported.js";
 import { assets } from "./worker/assets.js";
@@ -12,6 +13,8 @@ import { assets } from "./worker/assets.js";
 /** @type {Record<string, unknown>} */
 export const exports = { default: unsupportedObject("calls to the Worker through exports.default") };
 for (const name of manifest.classes) exports[name] = new DurableObjectNamespace(name);
+
+for (const [name, value] of Object.entries(manifest.vars)) Reflect.set(processEnv, name, JSON.stringify(value));
 
 const bindings = { ...manifest.vars };
 for (const [name, className] of Object.entries(manifest.namespaces)) bindings[name] = exports[className];

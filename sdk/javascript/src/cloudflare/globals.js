@@ -1,8 +1,11 @@
 // Adds Cloudflare's globals, and its extensions of the standard ones. This runs before the program's modules.
 
 import { setTimeout as delay } from "../node/timers/promises.js";
-import { Request } from "../web/request.js";
+import { crypto as webCrypto } from "../web/crypto.js";
+import { Headers } from "../web/headers.js";
+import { Request, cfOf } from "../web/request.js";
 import { Response } from "../web/response.js";
+import { viewOf } from "../web/webidl.js";
 import { unsupportedFunction } from "./unsupported.js";
 import { upgradeResponse } from "./upgrade.js";
 import { CloseEvent, WebSocket, WebSocketPair, WebSocketRequestResponsePair } from "./websocket.js";
@@ -24,4 +27,33 @@ const GLOBALS = {
 
 for (const [name, value] of Object.entries(GLOBALS)) Object.defineProperty(globalThis, name, { value, configurable: true, writable: true });
 Object.assign(Response.prototype, { constructor: GLOBALS.Response, webSocket: null });
-Object.assign(Request.prototype, { cf: Object.freeze({}) });
+
+const EMPTY_CF = Object.freeze({});
+Object.defineProperty(Request.prototype, "cf", {
+  configurable: true,
+  get() {
+    return cfOf(this) ?? EMPTY_CF;
+  },
+  set(value) {
+    Object.defineProperty(this, "cf", { value, configurable: true, writable: true });
+  },
+});
+
+/** @type {(this: Headers, name: string) => string[]} */
+function getAll(name) {
+  if (name.toLowerCase() !== "set-cookie") throw new TypeError('getAll() can only be used with the header name "Set-Cookie".');
+  return this.getSetCookie();
+}
+
+/** @type {(one: unknown, other: unknown) => boolean} */
+function timingSafeEqual(one, other) {
+  const [left, right] = [viewOf(one), viewOf(other)];
+  if (!left || !right) throw new TypeError("timingSafeEqual compares buffers, not strings");
+  if (left.length !== right.length) throw new TypeError("Input buffers must have the same byte length.");
+  return left.reduce((difference, byte, index) => difference | (byte ^ Number(right[index])), 0) === 0;
+}
+
+Object.assign(Headers.prototype, { getAll });
+Object.assign(webCrypto, { DigestStream: unsupportedFunction("crypto.DigestStream", "use createHash of node:crypto") });
+// The build adds this property only if the program uses it.
+Object.assign(Reflect.get(webCrypto, "subtle") ?? {}, { timingSafeEqual });

@@ -1,7 +1,7 @@
 // The arguments and results of RPC. Besides cloneable data, each can be a `Request`, `Response` or `Headers`.
 
 import { Headers, headersOfPairs, pairsOfHeaders } from "../web/headers.js";
-import { Request } from "../web/request.js";
+import { Request, cfOf } from "../web/request.js";
 import { Response } from "../web/response.js";
 import { unsupported } from "./unsupported.js";
 import { encodeMessage, readBody } from "./wire.js";
@@ -15,7 +15,7 @@ const isHttpValue = (value) => value instanceof Request || value instanceof Resp
 async function describe(value) {
   if (value instanceof Headers) return { type: "Headers", headers: pairsOfHeaders(value) };
   const message = { headers: pairsOfHeaders(value.headers), body: await readBody(value) };
-  if (value instanceof Request) return { ...message, type: "Request", url: value.url, method: value.method };
+  if (value instanceof Request) return { ...message, type: "Request", url: value.url, method: value.method, cf: cfOf(value) };
   if (value.status === 101) throw unsupported("WebSockets over RPC", "use the stub's fetch");
   return { ...message, type: "Response", status: value.status, statusText: value.statusText };
 }

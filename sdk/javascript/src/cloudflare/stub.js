@@ -2,17 +2,16 @@
 
 /// <reference lib="esnext.disposable" />
 
-import { headersOfPairs, pairsOfHeaders } from "../web/headers.js";
 import { Request } from "../web/request.js";
-import { Response, asFetched } from "../web/response.js";
 import { isObject } from "../web/webidl.js";
 import { keyOf } from "./id.js";
 import { requestScope } from "./request-scope.js";
 import { encodeValues, valuesOf } from "./rpc-values.js";
+import { fetchObject, headOf } from "./stub-fetch.js";
 import { unsupported, unsupportedFunction } from "./unsupported.js";
 import { isUpgrade, upgradeResponse } from "./upgrade.js";
 import { ForwardedSocket } from "./websocket.js";
-import { decodeMessage, encodeMessage, readBody } from "./wire.js";
+import { decodeMessage } from "./wire.js";
 
 /** @import { DurableObjectId } from "./id.js" */
 
@@ -41,13 +40,12 @@ class Channel {
    */
   async fetch(input, init) {
     const request = input instanceof Request && init === undefined ? input : new Request(input, init);
-    const head = { name: this.#id.name, url: request.url, method: request.method, headers: [...pairsOfHeaders(request.headers)] };
+    const head = headOf(request, this.#id.name);
     if (isUpgrade(request)) {
       if (!expectScope().isUpgrade) throw unsupported("WebSockets from a Worker to an object", "forward a client's upgrade request");
       return upgradeResponse({ status: 101, webSocket: new ForwardedSocket(keyOf(this.#id), head) });
     }
-    const reply = await this.#send("fetch", readBody(request).then((body) => encodeMessage(head, body)));
-    return asFetched(new Response(reply.body, { ...reply.head, headers: headersOfPairs(reply.head.headers) }), request.url, false);
+    return fetchObject(request, head, (message) => this.#send("fetch", message));
   }
 
   /**

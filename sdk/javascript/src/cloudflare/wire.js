@@ -4,7 +4,7 @@ import { TAKE_CONTENT, concatenated, readAll } from "../chunks.js";
 import { decode, encode } from "../utf8.js";
 import { deserialize, serialize } from "./serialization.js";
 
-/** @typedef {{ name: string | undefined, url: string, method: string, headers: [string, string][] }} RequestHead */
+/** @typedef {{ name: string | undefined, url: string, method: string, headers: [string, string][], cf?: unknown }} RequestHead */
 
 const NEWLINE = 0x0a;
 

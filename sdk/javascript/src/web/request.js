@@ -9,7 +9,7 @@ import { defineInterface, expectArguments, toDictionary, toEnum } from "./webidl
 
 /** @typedef {import("./body.js").Body} Body */
 
-/** The options that have a fixed set of values, with the default first. Only `redirect` has an effect on a server. */
+/** The options that have a fixed set of values, with the default first. Only `cache` and `redirect` have an effect on a server. */
 const ENUMS = Object.entries({
   cache: ["default", "no-store", "reload", "no-cache", "force-cache", "only-if-cached"],
   credentials: ["same-origin", "omit", "include"],
@@ -43,6 +43,8 @@ const DEFAULTS = {
 
 /** @type {(request: Request) => Body | null} */
 let bodyOf;
+/** @type {(request: Request) => unknown} Returns the option `cf`, which only Cloudflare's API exposes. */
+export let cfOf;
 
 export class Request {
   /** @type {string} */
@@ -60,6 +62,7 @@ export class Request {
 
   static {
     bodyOf = (request) => request.#body;
+    cfOf = (request) => request.#options.cf;
     for (const name of Object.keys(DEFAULTS).filter((name) => name !== "priority")) {
       Object.defineProperty(this.prototype, name, {
         configurable: true,
@@ -141,6 +144,7 @@ function optionsOf(init, inherited) {
   const options = { ...inherited };
   for (const [name, cases] of ENUMS) if (init[name] !== undefined) options[name] = toEnum(name, init[name], cases);
   if (init.window !== undefined && init.window !== null) throw new TypeError("window must be null");
+  if (init.cf !== undefined) options.cf = init.cf;
   if (init.integrity !== undefined) options.integrity = `${init.integrity}`;
   if (init.keepalive !== undefined) options.keepalive = Boolean(init.keepalive);
   if (init.referrer !== undefined) options.referrer = init.referrer === "" ? "" : new URL(`${init.referrer}`).href;

@@ -31,6 +31,13 @@ const eventually = (run) => async (stub) => {
   throw new Error(`timed out at ${Date.now()}`);
 };
 
+const redirects = [301, 302, 303, 307, 308].flatMap((status) =>
+  ["POST", "PUT"].flatMap((method) => [undefined, "manual"].map((redirect) => async (stub) => {
+    const response = await stub.fetch(`https://object/redirect?status=${status}&to=/describe`, { method, redirect, body: "in", headers: { authorization: "a" } });
+    return [response.status, response.url, response.redirected, await response.text()];
+  })));
+const nameOf = (error) => error.name;
+
 const stored = inObject(({ storage }) => [...storage.kv.list()]);
 const failBlocking = inObject((ctx) => ctx.blockConcurrencyWhile(async () => {
   await ctx.storage.put("key", 1);
@@ -67,6 +74,17 @@ export const CASES = {
     return [response.status, response.statusText, response.url, response.headers.getSetCookie(), response.headers.get("x-seen"), [...(await response.bytes())]];
   },
   "fetch that throws": (stub) => stub.fetch("https://object/", { method: "DELETE" }),
+  redirects: steps(...redirects),
+  "redirect to another origin": async (stub) => (await stub.fetch("https://object/redirect?status=302&to=https://other/describe", { headers: { authorization: "a" } })).json(),
+  "redirect loop": (stub) => stub.fetch("https://object/redirect?status=302").catch(nameOf),
+  "aborted fetch": steps(
+    (stub) => stub.fetch("https://object/", { signal: AbortSignal.abort() }).catch(nameOf),
+    (stub) => stub.fetch("https://object/slow", { signal: AbortSignal.timeout(1) }).catch(nameOf),
+  ),
+  "cf of a request": async (stub) => (await stub.fetch(new Request("https://object/describe", { cf: { user: "ada" } }).clone())).json(),
+  "process.env": () => [process.env.GREETING, JSON.parse(process.env.LIMITS)],
+  getAll: steps(() => new Headers([["set-cookie", "a"], ["set-cookie", "b"]]).getAll("Set-Cookie"), () => new Headers().getAll("other")),
+  timingSafeEqual: steps(...[[1, 2], [1, 3], [1]].map((bytes) => () => crypto.subtle.timingSafeEqual(Uint8Array.of(1, 2).buffer, Uint8Array.from(bytes)))),
   "HTTP values": steps(
     (stub) => stub.echo(new Headers({ a: "1" })).then((headers) => [...headers]),
     (stub) => stub.echo(new Request("https://object/a", { method: "PUT", body: "in" })).then(async (request) => [request.url, request.method, await request.text()]),
@@ -140,6 +158,7 @@ export const UNSUPPORTED = {
   '"DurableObject"': (stub) => stub.echo(stub).catch(messageOf),
   "outbound WebSockets": () => new WebSocket("ws://api.localhost/"),
   "WebSockets from a Worker": (stub) => stub.fetch("http://object/", { headers: { upgrade: "websocket" } }),
+  DigestStream: () => new crypto.DigestStream("SHA-256"),
   HTMLRewriter: () => new HTMLRewriter(),
   caches: () => caches.default,
 };

@@ -65,6 +65,10 @@ export class Probe extends DurableObject {
 
   async fetch(request) {
     if (request.method === "DELETE") throw new TypeError("not deletable");
+    const { pathname, searchParams } = new URL(request.url);
+    if (pathname === "/redirect") return new Response(null, { status: Number(searchParams.get("status")), headers: { location: searchParams.get("to") ?? request.url } });
+    if (pathname === "/describe") return Response.json([request.method, await request.text(), request.headers.get("authorization"), request.cf?.user, request.redirect]);
+    if (pathname === "/slow") await sleep(1000);
     const headers = [["set-cookie", "a=1"], ["set-cookie", "b=2"], ["x-seen", `${request.method} ${request.url} ${[...request.headers.keys()].includes("x-given")}`]];
     return new Response(request.body, { status: 418, statusText: "Teapot", headers });
   }

@@ -12,6 +12,8 @@ export default class extends WorkerEntrypoint {
   async fetch(request) {
     const [, route, name] = new URL(request.url).pathname.split("/");
     if (route === "throw") throw new Error("thrown by the Worker");
+    if (route === "redirect") return this.env.Probe.getByName(route).fetch(request);
+    if (route === "encoded") return new Response(await request.bytes(), { headers: { "content-encoding": name }, encodeBody: request.headers.get("x-encode") });
     if (route === "room") {
       const headers = new Headers(request.headers);
       headers.delete("x-role");

@@ -1,6 +1,6 @@
 // A Worker with files, secrets and an unsupported binding.
 
-import { DurableObject, env } from "cloudflare:workers";
+import { DurableObject, env, waitUntil } from "cloudflare:workers";
 
 const { TITLE, VAULT } = env;
 
@@ -14,6 +14,21 @@ class RenamedVault extends DurableObject {
     this.ctx.storage.kv.put("count", (this.read().count ?? 0) + 1);
   }
 
+  get ownName() {
+    return this.ctx.id.name;
+  }
+
+  /** The alarm is due before the timeout. */
+  async schedule() {
+    await this.ctx.storage.setAlarm(Date.now());
+    setTimeout(() => this.ctx.storage.kv.put("count", (this.read().count ?? 0) + 10), 200);
+    return true;
+  }
+
+  alarm() {
+    return this.incrementSlowly();
+  }
+
   fetch() {
     this.ctx.storage.kv.put("count", -1);
     return new Response(new ReadableStream(), { headers: { "content-type": "text/event-stream" } });
@@ -22,9 +37,17 @@ class RenamedVault extends DurableObject {
 
 export { RenamedVault as Vault };
 
+async function incrementAfterAnother(vault) {
+  while ((await vault.read()).count === undefined) await new Promise((resolve) => setTimeout(resolve, 50));
+  await vault.incrementSlowly();
+}
+
 const ROUTES = {
   "/read": async (vault) => ({ worker: env.API_KEY, object: await vault.read() }),
   "/unawaited": (vault) => [vault.incrementSlowly(), vault.incrementSlowly()].length,
+  "/background": (vault) => waitUntil(incrementAfterAnother(vault)) ?? null,
+  "/schedule": (vault) => vault.schedule(),
+  "/name": (vault) => vault.ownName,
   "/stream": (vault) => vault.fetch("http://object/"),
   "/upload": () => env.UPLOADS.put("key", "value"),
   "/other-file": () => env.ASSETS.fetch("http://assets/about.html"),

@@ -105,7 +105,7 @@ impl ApplicationGuard {
 
     fn check_classes(&mut self, name: &str, spec: &WorkloadSpec) {
         let Some(old) = self.deployed.get(name) else { return };
-        for lost in classes(old).filter(|class| classes(spec).all(|new| new != *class)) {
+        for lost in lost_classes(old, spec) {
             self.risks.push(format!(
                 "{name} would lose the class {lost}, whose objects are stored under that name. To rename a \
                  class, keep its name in the Wrangler file and write `export {{ NewName as {lost} }}`."
@@ -125,6 +125,11 @@ fn invokes(gateway: &WorkloadSpec, target: &str) -> bool {
 fn mentions(spec: &WorkloadSpec, target: &str) -> bool {
     spec.config.values().any(|value| value == target)
         || spec.grants.iter().any(|grant| grant.allows_messages(target) || grant.allows_queries(target))
+}
+
+/// Returns the Durable Object classes of `old` that `new` lacks.
+pub(super) fn lost_classes<'a>(old: &'a WorkloadSpec, new: &WorkloadSpec) -> impl Iterator<Item = &'a str> {
+    classes(old).filter(|class| classes(new).all(|other| other != *class))
 }
 
 fn classes(spec: &WorkloadSpec) -> impl Iterator<Item = &str> {

@@ -178,7 +178,10 @@ impl Deploy {
                  {COPY_ADVICE}",
                 project.name
             );
-            for (directory, project) in listed {
+            for (directory, mut project) in listed {
+                if wrangler::is_project(&self.file) {
+                    project.deploy = project.deploy.merge(wrangler::object_flags(&flags)?)?;
+                }
                 workloads
                     .push(BuiltWorkload::from_project(&directory, project, policy).context(NOT_DEPLOYED)?);
             }
@@ -186,6 +189,11 @@ impl Deploy {
             shard_function = shard_function.or_else(|| project.shard_function_path(&directory));
             (name, component, project.deploy.merge(flags)?)
         } else {
+            ensure!(
+                !wrangler::is_config_file(&self.file),
+                "{} is not a component: pass the directory that contains it",
+                self.file.display()
+            );
             (self.name.clone().map_or_else(|| name_from_file(&self.file), Ok)?, self.file.clone(), flags)
         };
         workloads.push(

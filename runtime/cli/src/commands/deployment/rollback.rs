@@ -3,6 +3,7 @@
 use clap::Args;
 use shardloom_api::workloads::{ROLL_BACK, RollBackQuery, SHOW, VersionChange, WorkloadDetails};
 
+use super::application_guard::lost_classes;
 use super::differences;
 use super::gateway_links::GatewayLinks;
 use crate::client::{LONG_TIMEOUT, SHORT_TIMEOUT};
@@ -58,7 +59,7 @@ impl Rollback {
 }
 
 /// Returns a warning if the rollback target has weaker access restrictions than the current version, or
-/// lacks one of a gateway's hostnames.
+/// lacks one of a gateway's hostnames or a Durable Object class.
 fn access_warning(details: &WorkloadDetails, to: Option<u64>) -> Option<String> {
     let find_version = |number: u64| details.versions.iter().find(|version| version.version == number);
     let current = find_version(details.workload.version)?;
@@ -72,6 +73,9 @@ fn access_warning(details: &WorkloadDetails, to: Option<u64>) -> Option<String> 
         let removed = current.spec.hosts.difference(&target.spec.hosts);
         changes.extend(removed.map(|host| format!("{action} stops serving {host}")));
     }
+    changes.extend(lost_classes(&current.spec, &target.spec).map(|class| {
+        format!("{action} removes the class {class}: its objects keep their data, but cannot be called")
+    }));
     (!changes.is_empty()).then(|| changes.join("\n"))
 }
 
@@ -81,6 +85,25 @@ mod tests {
     use shardloom_protocol::workload::WorkloadSpec;
 
     use super::*;
+
+    #[test]
+    fn warns_about_lost_classes() {
+        let version = |version, classes: &str| {
+            let config = [("SHARDLOOM_CLASSES".into(), classes.into())].into();
+            Version {
+                version,
+                spec: WorkloadSpec { config, ..WorkloadSpec::default() },
+                ..Version::default()
+            }
+        };
+        let details = WorkloadDetails {
+            workload: Workload { version: 3, ..Workload::default() },
+            versions: vec![version(1, "Room"), version(2, "Cart,Room,User"), version(3, "Cart,Room")],
+            ..WorkloadDetails::default()
+        };
+        assert!(access_warning(&details, Some(1)).unwrap().contains("removes the class Cart"));
+        assert_eq!(access_warning(&details, Some(2)), None);
+    }
 
     #[test]
     fn warns_about_weaker_access() {

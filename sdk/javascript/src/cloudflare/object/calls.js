@@ -15,9 +15,9 @@ import { decodeMessage, encodeMessage, readBody } from "../wire.js";
 const RESERVED = ["alarm", "constructor", "dup", "webSocketClose", "webSocketError", "webSocketMessage"];
 
 /** @type {(instance: Instance, head: RequestHead, body: Uint8Array | null) => Promise<Response>} */
-export async function fetchFrom(instance, { url, method, headers }, body) {
+export async function fetchFrom(instance, { url, method, headers, cf }, body) {
   if (typeof instance.fetch !== "function") throw new Error("Handler does not export a fetch() function.");
-  const response = await instance.fetch(new Request(url, { method, headers: headersOfPairs(headers), body }));
+  const response = await instance.fetch(new Request(url, { method, headers: headersOfPairs(headers), body, cf, redirect: "manual" }));
   if (!(response instanceof Response)) throw new TypeError("Incorrect type for Promise: the Promise did not resolve to 'Response'.");
   return response;
 }

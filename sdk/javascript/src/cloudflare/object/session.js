@@ -4,7 +4,7 @@ import { Background } from "../../class/background.js";
 import { savepointCount } from "../../sql/transaction.js";
 import { state } from "../../state.js";
 import { env } from "../bindings.js";
-import { DurableObjectId } from "../id.js";
+import { DurableObjectId, idFromName, keyOf } from "../id.js";
 import { Alarm } from "../storage/alarm.js";
 import { isInsideTransaction } from "../storage/database.js";
 import { SocketRegistry } from "./sockets.js";
@@ -37,6 +37,8 @@ export class Session {
   constructor(Class, key, connectingId) {
     const [className = "", digits = ""] = key.split("/");
     this.#Class = Class;
+    // An object that was restored under another key has the name of the original.
+    if (this.#storedName !== undefined && keyOf(idFromName(className, this.#storedName)) !== key) this.#storedName = undefined;
     this.id = new DurableObjectId(className, digits, this.#storedName);
     this.sockets = new SocketRegistry(connectingId);
   }

@@ -1,16 +1,20 @@
 // Runs a Worker's default export as a gateway.
 
-import { serveFetch } from "../../fetch.js";
+import { incomingRequest } from "../../incoming-request.js";
 import { log } from "../../log.js";
 import { report } from "../../mistake.js";
+import { handlerOf } from "../../wasi-http.js";
 import { Response } from "../../web/response.js";
 import { env, exports } from "../bindings.js";
 import { enterScope } from "../request-scope.js";
 import { unsupported, unsupportedFunction } from "../unsupported.js";
 import { isUpgrade } from "../upgrade.js";
 import { ForwardedSocket } from "../websocket.js";
+import { withActualEncoding } from "./content-encoding.js";
 import { callObject, pathOf } from "./inner-call.js";
 
+/** @import { ChunkSource } from "../../chunks.js" */
+/** @import { IncomingHead } from "../../incoming-request.js" */
 /** @import { Request } from "../../web/request.js" */
 
 const PROTOCOL = "sec-websocket-protocol";
@@ -36,18 +40,20 @@ export function serveWorker(worker) {
   const isClass = typeof worker === "function" && typeof worker.prototype?.fetch === "function";
   if (!isClass && typeof worker?.fetch !== "function") throw new TypeError("the Worker's default export has no fetch handler, and Shardloom supports no other");
 
-  /** @type {(request: Request, env: unknown, context: { waitUntil(task: unknown): void }) => Promise<Response>} */
-  async function respond(request, _env, context) {
-    enterScope({ url: request.url, isUpgrade: isUpgrade(request), waitUntil: context.waitUntil, callObject });
-    const ctx = { ...context, exports, props: {}, abort };
+  /** @type {(head: IncomingHead, content: ChunkSource, waitUntil: (task: unknown) => void) => Promise<Response>} */
+  async function respond(head, content, waitUntil) {
+    const request = incomingRequest(head, content, "manual");
+    enterScope({ url: request.url, isUpgrade: isUpgrade(request), waitUntil, callObject });
+    // There is no origin server to pass a request to.
+    const ctx = { waitUntil, passThroughOnException() {}, exports, props: {}, abort };
     try {
       const response = await (isClass ? new worker(ctx, env).fetch(request) : worker.fetch(request, env, ctx));
       if (!(response instanceof Response)) throw new TypeError("the Worker's fetch handler did not return a Response");
-      return response.status === 101 ? forward(request, response) : response;
+      return response.status === 101 ? forward(request, response) : await withActualEncoding(response);
     } catch (error) {
       report("uncaught exception", error);
       return new Response("Internal Server Error", { status: 500 });
     }
   }
-  return serveFetch(respond);
+  return handlerOf(respond, { repliesEarly: true });
 }

@@ -3,13 +3,14 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use shardloom_api::text::decode;
 
 use super::javascript;
 use crate::commands::develop::embedded::TEMPLATES;
 use crate::commands::develop::new::write_file;
 use crate::commands::develop::sdk;
+use crate::deploy_options::DeployOptions;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind};
 
 const CONFIG_FILES: [&str; 3] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
@@ -23,6 +24,32 @@ pub(crate) fn is_project(directory: &Path) -> bool {
         Some(text.parse::<toml::Table>().ok()?.contains_key("language"))
     };
     CONFIG_FILES.iter().any(|name| directory.join(name).exists()) && has_language() != Some(true)
+}
+
+/// Returns whether a path names a Wrangler file or a `shardloom.toml`.
+pub(crate) fn is_config_file(path: &Path) -> bool {
+    path.ends_with(PROJECT_FILE) || CONFIG_FILES.iter().any(|name| path.ends_with(name))
+}
+
+/// Returns the flags of a deploy that apply to the objects as well as to the Worker.
+pub(crate) fn object_flags(flags: &DeployOptions) -> anyhow::Result<DeployOptions> {
+    // The translation divides these between the workloads, or derives other options from them.
+    let translated = [
+        ("--allow-missing-imports", "allow_missing_imports", flags.allow_missing_imports),
+        ("--grant", "grants", !flags.grants.is_empty()),
+        ("--history", "history", flags.history.is_some()),
+        ("--key-limit", "key_limits", !flags.key_limits.is_empty()),
+        ("--limit", "limits", !flags.limits.is_empty()),
+        ("--stream", "stream", flags.stream),
+    ];
+    for (flag, field, is_set) in translated {
+        ensure!(
+            !is_set,
+            "a Wrangler project does not accept {flag}: set `{field}` under [deploy] in {PROJECT_FILE}"
+        );
+    }
+    let DeployOptions { config, timeout, .. } = flags.clone();
+    Ok(DeployOptions { config, timeout, ..DeployOptions::default() })
 }
 
 /// Returns the directory to build: the generated one for a Wrangler project, and otherwise `directory`.
