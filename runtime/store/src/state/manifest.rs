@@ -123,8 +123,8 @@ pub(super) fn read(tables: &Arc<TableDir>) -> Result<Option<Layout>, DbError> {
         return Ok(None);
     }
     let damaged = || DbError::damaged(dir, LOST);
-    let mut copies = files.iter().flat_map(|file| <[&[u8]; 2]>::from(file.split_at(file.len() / 2)));
-    let (version, body) = copies.find_map(verify).ok_or_else(damaged)?;
+    let copies = || files.iter().flat_map(|file| <[&[u8]; 2]>::from(file.split_at(file.len() / 2)));
+    let (version, body) = copies().find_map(verify).ok_or_else(damaged)?;
     if version > FORMAT_VERSION {
         return Err(DbError::NewerVersion { dir: dir.to_owned(), found: version, known: FORMAT_VERSION });
     }
@@ -132,12 +132,10 @@ pub(super) fn read(tables: &Arc<TableDir>) -> Result<Option<Layout>, DbError> {
         postcard::from_bytes(body).ok().and_then(|stored| load(tables, stored)).ok_or_else(damaged)?;
     let contents = encode(&layout);
     if files.iter().filter(|file| **file == contents).count() < FILES.len() {
-        match files.iter().all(|file| *file == contents) {
-            // Release 0.1.0 wrote only one file.
+        match copies().all(|copy| verify(copy).is_some()) {
+            // Release 0.1.0 wrote only one file, and a crash between the renames leaves one outdated.
             true => tracing::info!(dir = %dir.display(), "writing a second copy of the manifest"),
-            false => {
-                tracing::warn!(dir = %dir.display(), "rewriting an outdated or damaged copy of the manifest")
-            }
+            false => tracing::warn!(dir = %dir.display(), "rewriting a damaged copy of the manifest"),
         }
         match write(dir, &contents) {
             // The next commit writes both files.
