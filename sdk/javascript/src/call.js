@@ -130,6 +130,7 @@ export class Call {
   #isChecking = false;
   /** @type {((error: Error) => void) | undefined} */
   #onStall;
+  #isStallFatal = true;
   /** @type {(() => void) | undefined} */
   #onIdle;
   /** @type {string | undefined} The error message, if the call must not wait. */
@@ -150,9 +151,11 @@ export class Call {
    *
    * @template T
    * @param {T | PromiseLike<T>} result
+   * @param {boolean} [isStallFatal] Whether that failure also traps.
    * @returns {Promise<T>}
    */
-  until(result) {
+  until(result, isStallFatal = true) {
+    this.#isStallFatal = isStallFatal;
     return new Promise((resolve, reject) => {
       this.#onStall = reject;
       Promise.resolve(result).then(resolve, reject);
@@ -263,7 +266,7 @@ export class Call {
   /** @param {string} message */
   #fail(message) {
     const error = new Error(message);
-    endBy(error);
+    if (this.#isStallFatal) endBy(error);
     this.#onStall?.(error);
   }
 }

@@ -21,6 +21,8 @@ export function handlerOf(answer, { repliesEarly = false } = {}) {
   return { handle: (incoming) => new Promise((respond, fail) => serveRequest(incoming, answer, respond, repliesEarly).catch(fail)) };
 }
 
+const reportTaskFailure = (error) => report("a waitUntil task failed", error);
+
 async function serveRequest(incoming, answer, respond, repliesEarly) {
   const busy = runHousekeeping();
   if (busy !== undefined) await busy;
@@ -31,11 +33,11 @@ async function serveRequest(incoming, answer, respond, repliesEarly) {
     const length = head.headers.find(([name]) => name === "content-length")?.[1] ?? (head.method === "GET" ? 0 : NaN);
     const content = new IncomingBody(call, incoming, (outcome) => http.Request.consumeBody(incoming, outcome), errorOf, Number(length));
     const tasks = [];
-    const waitUntil = (task) => void tasks.push(Promise.resolve(task).catch((error) => report("a waitUntil task failed", error)));
+    const waitUntil = (task) => void tasks.push(Promise.resolve(task).catch(reportTaskFailure));
     const [response, body] = await call.until(responseTo(call, () => answer(head, content, waitUntil)));
     respond(response);
     await call.until(body.write(repliesEarly ? [] : tasks).catch((error) => report("the response body failed", error)));
-    if (repliesEarly) for (const task of tasks) await call.until(task);
+    if (repliesEarly) for (const task of tasks) await call.until(task, false).catch(reportTaskFailure);
   } finally {
     call.end();
   }

@@ -98,6 +98,12 @@ test("a compressed response is decompressed", async () => {
   assert.equal((await sent(API)).text, "tea".repeat(100));
 });
 
+test("the cache mode adds headers that the request lacks", async () => {
+  world.answers(API);
+  for (const init of [{}, { cache: "no-store" }, { cache: "no-cache" }, { cache: "reload", headers: { "cache-control": "own" } }]) await sent(API, { init });
+  assert.deepEqual(world.fetched().map(({ headers }) => new Map(headers).get("cache-control")), [undefined, "no-cache", "max-age=0", "own"]);
+});
+
 test("a data URL needs no host", async () => {
   assert.equal((await sent("data:text/plain;base64,w6k=")).text, "é");
 });

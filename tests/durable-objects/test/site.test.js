@@ -68,6 +68,11 @@ describe("a Wrangler project", () => {
     }
   });
 
+  it("responds if a waitUntil task can never finish, and logs that", async () => {
+    assert.equal(await endpoint.json("/stalled"), null);
+    await until("the error", async () => /a waitUntil task failed.*can never finish/.test(await cluster.command("logs", "site")));
+  });
+
   it("runs timeouts during a pause, and alarms after it", async () => {
     const names = Array.from({ length: 40 }, (_, number) => `paused${number}`);
     await cluster.command("pause", "site-objects");

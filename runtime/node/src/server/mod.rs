@@ -208,6 +208,13 @@ impl NodeServer {
             self.gateways.tasks.wait().await;
         };
         let _ = tokio::time::timeout(wait_max, finished).await;
+        let requests = self.gateways.tasks.len();
+        if requests > 0 {
+            tracing::warn!(
+                requests,
+                "cancelling gateway requests or their background tasks (`timings.shutdown_ms`)"
+            );
+        }
     }
 
     /// Returns whether [`NodeServer::begin_shutdown`] was called.

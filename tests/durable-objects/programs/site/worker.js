@@ -46,6 +46,7 @@ const ROUTES = {
   "/read": async (vault) => ({ worker: env.API_KEY, object: await vault.read() }),
   "/unawaited": (vault) => [vault.incrementSlowly(), vault.incrementSlowly()].length,
   "/background": (vault) => waitUntil(incrementAfterAnother(vault)) ?? null,
+  "/stalled": () => waitUntil(new Promise(() => {})) ?? null,
   "/schedule": (vault) => vault.schedule(),
   "/name": (vault) => vault.ownName,
   "/stream": (vault) => vault.fetch("http://object/"),

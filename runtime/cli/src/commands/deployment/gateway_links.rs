@@ -6,7 +6,7 @@ use crate::client::Client;
 use crate::output;
 
 #[derive(Default)]
-pub(super) struct GatewayLinks {
+pub(crate) struct GatewayLinks {
     pub(super) is_gateway: bool,
     /// The gateways that call the workload.
     pub(super) gateways: Vec<String>,
@@ -16,7 +16,7 @@ pub(super) struct GatewayLinks {
 
 impl GatewayLinks {
     /// Reads the links of the workload `name`, as far as the token can list them.
-    pub(super) fn read(client: &Client, name: &str) -> GatewayLinks {
+    pub(crate) fn read(client: &Client, name: &str) -> GatewayLinks {
         GatewayLinks::find(&list_workloads(client), name)
     }
 
@@ -33,7 +33,7 @@ impl GatewayLinks {
         links
     }
 
-    pub(super) fn note_unchanged_targets(&self) {
+    pub(crate) fn note_unchanged_targets(&self) {
         if !self.targets.is_empty() {
             output::print_stderr(format!(
                 "the gateway's workloads were not changed: {}",

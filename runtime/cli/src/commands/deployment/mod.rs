@@ -4,7 +4,7 @@ mod application;
 mod application_guard;
 pub(super) mod deploy;
 pub(super) mod differences;
-mod gateway_links;
+pub(super) mod gateway_links;
 mod label_notice;
 pub(super) mod promote;
 pub(super) mod rollback;

@@ -11,6 +11,7 @@ use shardloom_api::{Code, calendar, workloads};
 use super::dead_letters::{self, warn_if_paused};
 use super::listing::{self, ListItem, Page};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
+use crate::commands::deployment::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::table::{Align, Table};
@@ -259,7 +260,11 @@ impl Resume {
             });
         };
         let response = client.request(&RESUME, name, &(), &(), LONG_TIMEOUT)?;
-        global.output().print(&response.json, || format!("resumed timers and message delivery for {name}\n"))
+        global
+            .output()
+            .print(&response.json, || format!("resumed timers and message delivery for {name}\n"))?;
+        GatewayLinks::read(&client, name).note_unchanged_targets();
+        Ok(())
     }
 }
 

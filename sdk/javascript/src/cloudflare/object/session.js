@@ -1,6 +1,7 @@
 // One object in its resident instance.
 
 import { Background } from "../../class/background.js";
+import { log } from "../../log.js";
 import { savepointCount } from "../../sql/transaction.js";
 import { state } from "../../state.js";
 import { env } from "../bindings.js";
@@ -27,7 +28,12 @@ export class Session {
   #storedName = state.getText(NAME);
   /** @type {Promise<unknown>[]} */
   #extensions = [];
-  #backgroundHooks = { onReset: () => this.sockets.closeAll() };
+  #backgroundHooks = {
+    onReset: () => {
+      log.warn?.(`${keyOf(this.id)} may have lost unsaved changes: closing its sockets`);
+      this.sockets.closeAll();
+    },
+  };
 
   /**
    * @param {ObjectClass} Class

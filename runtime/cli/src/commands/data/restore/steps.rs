@@ -222,9 +222,9 @@ impl VerifiedBackup {
     ) -> RestoreFollowUp {
         let deployed_workloads =
             client.read(&shardloom_api::workloads::LIST).map(|list| list.value).unwrap_or_default();
-        let paused_workloads = deployed_workloads
-            .into_iter()
-            .filter(|workload| workload.paused && names.contains_key(&workload.name));
+        let paused_workloads = deployed_workloads.into_iter().filter(|workload| {
+            workload.paused && !workload.spec.is_gateway() && names.contains_key(&workload.name)
+        });
         let mut missing_secrets = self.manifest.secrets.clone();
         missing_secrets.retain(|workload, secret_names| {
             let existing_secrets =

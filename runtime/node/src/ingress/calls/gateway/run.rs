@@ -176,7 +176,7 @@ impl HandlerRun {
             }
         };
         instance.handler = handler;
-        let result = self.finish(output.result);
+        let result = self.finish(output.result, reply.is_none());
         gateway.release(instance);
         result
     }
@@ -201,13 +201,13 @@ impl HandlerRun {
             let Ok(output) = head.await else { return };
             self.egress.lift_deadline();
             // The client may have disconnected.
-            let _ = reply.send(self.finish(output.result));
+            let _ = reply.send(self.finish(output.result, false));
         };
         tokio::join!(run, send_head);
     }
 
     /// Records the guest's result, and converts it for the client.
-    fn finish(&self, result: Result<Reply, CallError>) -> RunResult {
+    fn finish(&self, result: Result<Reply, CallError>, has_replied: bool) -> RunResult {
         let error = result.as_ref().err().cloned();
         match outcome::classify(result) {
             Ok(answer) => {
@@ -223,6 +223,9 @@ impl HandlerRun {
                 if error == Some(CallError::Timeout(TimeoutKind::Deadline)) {
                     problem = outcome::explain_timeout(problem, self.deadline - self.started, Waiter::Other);
                     problem = outcome::to_deadline_exceeded(problem);
+                }
+                if has_replied {
+                    problem.detail.insert_str(0, "the response was sent, but a background task failed: ");
                 }
                 let report = self.report(problem.code.name(), problem.detail.clone(), error.as_ref());
                 problem.detail.push_str(&log_hint(&self.version.name, &report.failure.id));
