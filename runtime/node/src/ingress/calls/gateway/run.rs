@@ -153,7 +153,7 @@ async fn start(
 }
 
 impl HandlerRun {
-    /// Runs the handler to its end. Takes `reply` if the response is complete before the handler's other tasks.
+    /// Runs the handler to its end. Takes `reply` if the response is complete before that.
     async fn call(
         self,
         mut instance: GatewayInstance,
