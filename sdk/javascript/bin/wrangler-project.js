@@ -12,7 +12,7 @@ try {
   const [directory, ...extra] = process.argv.slice(2);
   if (directory === undefined || extra.length > 0) throw new Error("usage: wrangler-project.js DIRECTORY");
   const environment = process.env.CLOUDFLARE_ENV;
-  if (environment) throw new Error(`CLOUDFLARE_ENV selects ${environment}, but only the top-level environment is supported: unset it. For a separate copy, set another \`name\` in shardloom.toml`);
+  if (environment) throw new Error(`CLOUDFLARE_ENV selects ${environment}, but only the top-level environment is supported. For a separate copy, first set another \`name\` in shardloom.toml, and then unset the variable`);
   const { files, notes } = generateProject(realpathSync(directory), process.cwd());
   for (const note of notes) console.error(`note: ${note}`);
   for (const [path, text] of Object.entries(files)) {
