@@ -3,7 +3,7 @@
 //! A call is complete when the export has returned, the response body has ended and, for wasi:http 0.3, all
 //! of the component's tasks have finished. All writes up to that point form one transaction, and only then
 //! may the response be sent. A 5xx response is a failure and discards the writes, like an error from a shard
-//! handler.
+//! handler. A gateway has no writes, so its response can be sent before its tasks have finished.
 
 mod streamed;
 
@@ -35,8 +35,8 @@ const INCOMPLETE_BODY: &str = "the response body is incomplete";
 /// The error message for a missing response.
 const NO_RESPONSE: &str = "the component returned no response";
 
-/// How long a complete response waits for the component's tasks before it is sent early. Most components only
-/// clean up, and their instance is then free for the client's next request.
+/// Grace period for a component's tasks, after which its complete response is sent early. Most tasks only
+/// clean up, and waiting for them frees the instance for the client's next request.
 const CLEANUP_WAIT: Duration = Duration::from_millis(10);
 
 /// A fully buffered request body.

@@ -120,7 +120,7 @@ export function generateProject(root, output) {
     "objects/shardloom.toml": projectFile({ name: workload, deploy: options.objects }),
     "objects/handler.js": handlerFile([
       'import { serveObjects } from "shardloom-cloudflare/object/index.js";',
-      // A node rejects an HTTP grant for a component that cannot fetch, but only the Worker may need the grant.
+      // Bundle `fetch` even if only the Worker uses it, because a node rejects an HTTP grant without that import.
       ...(overrides.table("deploy").strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : []),
       `import { ${classes.join(", ")} } from ${JSON.stringify(relativePath(objects, main))};`,
       `export const handler = serveObjects({ ${classes.join(", ")} });`,

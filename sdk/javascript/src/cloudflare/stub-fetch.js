@@ -40,7 +40,7 @@ async function followRedirects(request, head, send) {
 }
 
 /**
- * An abort ends only the wait. A call that has been sent still runs, as on workerd.
+ * An abort ends only the wait. A call that has been sent still runs.
  *
  * @type {(request: Request, head: RequestHead, send: Sender) => Promise<Response>}
  */
