@@ -69,6 +69,11 @@ describe("background work", { timeout: 900_000 }, () => {
     const document = client.object("document", "paused");
     await document.type("a", 200);
     await until("the save", async () => (await document.saved()) === "a");
+
+    await document.type("b", NEVER_MS);
+    const { timers } = JSON.parse(await node.cluster.command("timers", "document", "paused", "--json"));
+    assert.deepEqual(timers.map(({ name }) => name), ["$wake"]);
+    assert.notEqual(timers[0].waits_for, "person");
   });
 
   it("runs onReset once for each loss of memory", async () => {

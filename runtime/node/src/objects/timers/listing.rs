@@ -47,7 +47,13 @@ pub async fn list(server: &NodeServer, name: &str, query: TimerListQuery) -> Res
     };
     let local = || local_timers(server, &params);
     let page = paging::workload_page(server, &view, "timers", &params, rpc::Timers, local).await?;
-    let to_row = |(node, timer)| to_api_timer(timer, paging::conditions(server, &view, name, node));
+    let to_row = |(node, timer): (_, ListedTimer)| {
+        let mut conditions = paging::conditions(server, &view, name, node);
+        if let Some(workload) = view.workloads.get(name) {
+            conditions.is_paused = view.holds_timer(workload, &timer.name);
+        }
+        to_api_timer(timer, conditions)
+    };
     Ok(Timers {
         is_paused: view.paused.contains(name),
         more: page.more,
