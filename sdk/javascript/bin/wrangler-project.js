@@ -6,13 +6,13 @@
 import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
 import { dirname } from "node:path";
 
+import { checkEnvironment } from "./wrangler/environment.js";
 import { generateProject } from "./wrangler/project.js";
 
 try {
   const [directory, ...extra] = process.argv.slice(2);
   if (directory === undefined || extra.length > 0) throw new Error("usage: wrangler-project.js DIRECTORY");
-  const environment = process.env.CLOUDFLARE_ENV;
-  if (environment) throw new Error(`CLOUDFLARE_ENV selects ${environment}, but only the top-level environment is supported. For a separate copy, first set another \`name\` in shardloom.toml, and then unset the variable`);
+  checkEnvironment(directory);
   const { files, notes } = generateProject(realpathSync(directory), process.cwd());
   for (const note of notes) console.error(`note: ${note}`);
   for (const [path, text] of Object.entries(files)) {

@@ -116,6 +116,26 @@ test("the selection of another configuration is reported", () => {
   assert.match(stderr, /CLOUDFLARE_ENV selects staging/);
 });
 
+test("an environment that is selected in a file fails the build", () => {
+  const contents = [
+    "CLOUDFLARE_ENV=staging",
+    '\ufeffCLOUDFLARE_ENV="staging"\r\n',
+    "# Wrangler\n\n  export CLOUDFLARE_ENV = staging # for now\n",
+    "EMPTY=\n  \nCLOUDFLARE_ENV='staging'\n",
+    Buffer.from("\ufeffCLOUDFLARE_ENV=staging\r\n", "utf16le"),
+    Buffer.from("CITY=Köln\nCLOUDFLARE_ENV=staging\n", "latin1"),
+  ];
+  for (const file of [".env", ".env.local"]) {
+    for (const content of contents) {
+      const { status, stderr } = new Project({}, { [file]: content }).translate();
+      assert.equal(status, 1, `${content}`);
+      assert.ok(stderr.startsWith(`CLOUDFLARE_ENV in ${file} selects staging,`), stderr);
+    }
+  }
+  const unselected = [{ ".env": "# CLOUDFLARE_ENV=staging\n" }, { ".env/pyvenv.cfg": "" }, { ".env": contents[0], ".env.local": "CLOUDFLARE_ENV=\n" }];
+  for (const files of unselected) assert.equal(new Project({}, files).translate().status, 0);
+});
+
 test("classes can be declared in exports", () => {
   const declare = (state) => new Project({ migrations: undefined, exports: { Room: { type: "durable-object", storage: "sqlite", state } } }).generate();
   assert.deepEqual(declare(undefined), new Project().generate());
