@@ -136,6 +136,12 @@ test("an environment that is selected in a file fails the build", () => {
   for (const files of unselected) assert.equal(new Project({}, files).translate().status, 0);
 });
 
+test("line endings do not change a multi-line string", () => {
+  const text = '[deploy.config]\nBANNER = """\na\nb"""\n';
+  const [unix, windows] = [text, text.replaceAll("\n", "\r\n")].map((content) => new Project({}, { "shardloom.toml": content }).generate());
+  assert.equal(windows.files["shardloom.toml"], unix.files["shardloom.toml"]);
+});
+
 test("classes can be declared in exports", () => {
   const declare = (state) => new Project({ migrations: undefined, exports: { Room: { type: "durable-object", storage: "sqlite", state } } }).generate();
   assert.deepEqual(declare(undefined), new Project().generate());

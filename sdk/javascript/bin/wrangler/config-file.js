@@ -97,7 +97,8 @@ function parseJsonWithComments(text) {
 /** @param {string} path */
 export function readConfigFile(path) {
   if (!existsSync(path)) return new Table({}, basename(path));
-  const text = readTextFile(path);
+  // A multi-line string must have the same value in a checkout on Windows.
+  const text = readTextFile(path).replaceAll("\r\n", "\n");
   let values;
   try {
     values = path.endsWith(".toml") ? parseToml(text) : parseJsonWithComments(text);

@@ -25,12 +25,13 @@ const pick = (values, keys) => Object.fromEntries(Object.entries(values).filter(
  */
 export function deployOptionsOf(config, deploy, name, classes) {
   const { values } = deploy.only([...GATEWAY_FIELDS, ...OBJECT_FIELDS, ...SHARED_FIELDS]);
-  const vars = Object.entries({ ...config.table("vars").values, ...deploy.stringMap("config") });
+  const vars = Object.entries(config.table("vars").values);
+  const settings = Object.fromEntries(vars.map(([key, value]) => [key, typeof value === "string" ? value : JSON.stringify(value)]));
   const cpuMs = config.table("limits").only(["cpu_ms"]).values.cpu_ms ?? CPU_MS;
   const limits = { deadline_ms: cpuMs, memory_bytes: MEMORY_BYTES, changes: CHANGES, ...deploy.table("limits").values };
-  const shared = { timeout: "60s", ...pick(values, SHARED_FIELDS), config: Object.fromEntries(vars.filter(([, value]) => typeof value === "string")) };
+  const shared = { timeout: "60s", ...pick(values, SHARED_FIELDS), config: { ...settings, ...deploy.stringMap("config") } };
   return {
-    structuredVars: Object.fromEntries(vars.filter(([, value]) => typeof value !== "string")),
+    jsonVars: vars.filter(([, value]) => typeof value !== "string").map(([key]) => key),
     gateway: {
       key_from: "none",
       hosts: [`${name}.localhost`],

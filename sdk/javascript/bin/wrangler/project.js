@@ -85,7 +85,7 @@ export function generateProject(root, output) {
   const { classes, deleted, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
   const assets = assetsOf(config, overrides.table("gateway"), { root, notes });
   const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted]);
-  const names = [options.gateway.config, options.structuredVars, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
+  const names = [options.gateway.config, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
   const repeated = names.find((name, index) => names.indexOf(name) !== index);
   if (repeated !== undefined) throw config.error(repeated, "is the name of several variables or bindings");
   /** @type {Omit<import("shardloom-cloudflare/manifest").Manifest, "directory">} */
@@ -93,7 +93,7 @@ export function generateProject(root, output) {
     workload,
     classes,
     namespaces,
-    vars: options.structuredVars,
+    jsonVars: options.jsonVars,
     assetsBinding: assets?.binding,
     hasFallback: assets?.fallback !== undefined,
     allowsMissing,

@@ -5,7 +5,6 @@
 import manifest from "shardloom-cloudflare/manifest";
 
 import { setting, settings } from "../setting.js";
-import { "process.env" as processEnv } from "../web/env.js";
 import { DurableObjectNamespace } from "./namespace.js";
 import { unsupportedObject } from "./unsupported.js";
 import { assets } from "./worker/assets.js";
@@ -14,16 +13,24 @@ import { assets } from "./worker/assets.js";
 export const exports = { default: unsupportedObject("calls to the Worker through exports.default") };
 for (const name of manifest.classes) exports[name] = new DurableObjectNamespace(name);
 
-for (const [name, value] of Object.entries(manifest.vars)) Reflect.set(processEnv, name, JSON.stringify(value));
-
-const bindings = { ...manifest.vars };
+/** @type {Record<string, unknown>} */
+const bindings = {};
 for (const [name, className] of Object.entries(manifest.namespaces)) bindings[name] = exports[className];
 for (const [name, field] of Object.entries(manifest.missingBindings)) bindings[name] = unsupportedObject(`the binding ${name} (${field})`);
 if (manifest.assetsBinding !== undefined) bindings[manifest.assetsBinding] = assets;
 
 /** @param {string | symbol} name */
 function read(name) {
-  return typeof name === "symbol" || name in bindings ? Reflect.get(bindings, name) : setting(name, Error);
+  if (typeof name === "symbol" || name in bindings) return Reflect.get(bindings, name);
+  const text = setting(name, Error);
+  if (text === undefined || !manifest.jsonVars.includes(name)) return text;
+  try {
+    // Each read must return the same object.
+    return (bindings[name] = JSON.parse(text));
+  } catch {
+    // A flag or a secret has replaced the variable with plain text.
+    return text;
+  }
 }
 
 /** Omits the value that the build adds for the CLI. */

@@ -8,8 +8,8 @@ declare module "shardloom-cloudflare/manifest" {
     classes: string[];
     /** The class of each Durable Object binding. */
     namespaces: Record<string, string>;
-    /** The variables that are not strings. Strings are configuration values. */
-    vars: Record<string, unknown>;
+    /** The variables that are not strings. Their configuration values hold JSON. */
+    jsonVars: string[];
     assetsBinding: string | undefined;
     hasFallback: boolean;
     allowsMissing: boolean;

@@ -3,6 +3,8 @@
 import { DurableObject, env, waitUntil } from "cloudflare:workers";
 
 const { TITLE, VAULT } = env;
+const ROOMS = env.LIMITS.rooms;
+const variables = () => [env.DEBUG, ROOMS, env.RATE];
 
 class RenamedVault extends DurableObject {
   read() {
@@ -12,6 +14,10 @@ class RenamedVault extends DurableObject {
   async incrementSlowly() {
     await new Promise((resolve) => setTimeout(resolve, 50));
     this.ctx.storage.kv.put("count", (this.read().count ?? 0) + 1);
+  }
+
+  variables() {
+    return variables();
   }
 
   get ownName() {
@@ -44,6 +50,7 @@ async function incrementAfterAnother(vault) {
 
 const ROUTES = {
   "/read": async (vault) => ({ worker: env.API_KEY, object: await vault.read() }),
+  "/variables": async (vault) => [variables(), await vault.variables()],
   "/unawaited": (vault) => [vault.incrementSlowly(), vault.incrementSlowly()].length,
   "/background": (vault) => waitUntil(incrementAfterAnother(vault)) ?? null,
   "/stalled": () => waitUntil(new Promise(() => {})) ?? null,
