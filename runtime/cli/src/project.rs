@@ -137,8 +137,8 @@ impl Project {
         let text = match std::fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => bail!(
-                "{} not found. Run `shardloom new` to create a project, or create this file with:\nname = \
-                 \"NAME\"\nlanguage = \"rust\"",
+                "{} not found. Pass the directory of a project or of a Wrangler file, run `shardloom new` to \
+                 create a project, or create this file with:\nname = \"NAME\"\nlanguage = \"rust\"",
                 path.display()
             ),
             Err(error) => return Err(error).context(path.display().to_string()),

@@ -2,12 +2,12 @@
 
 import assert from "node:assert/strict";
 import { createHash } from "node:crypto";
-import { mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
+import { appendFileSync, existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 import { after, before, describe, it } from "node:test";
 
-import { Nodes } from "../../page/nodes.js";
+import { Nodes, until } from "../../page/nodes.js";
 import { Deployment } from "../deployment.js";
 
 const WORKLOAD = "sequences-objects";
@@ -42,7 +42,30 @@ describe("operating Durable Objects", () => {
     assert.match(await cluster.command("sql", WORKLOAD, key, "SELECT * FROM _cf_KV"), /price +1\.5/);
     assert.ok((await cluster.command("state", WORKLOAD, key)).includes(name));
     await assert.rejects(deployment.keyOf("store/a"), /must start with a class of this version: Store\//);
-    await assert.rejects(cluster.command("sql", WORKLOAD, `Store/${name}`, "SELECT * FROM _cf_KV"));
+  });
+
+  it("rejects a name in place of a key", async (t) => {
+    await run("ada", ["put", "price", "number"]);
+    const key = await deployment.keyOf("Store/ada");
+    const directory = mkdtempSync(join(tmpdir(), "shardloom-export-"));
+    t.after(() => rmSync(directory, { recursive: true }));
+    const [file, backup] = [join(directory, "ada.db"), join(directory, "backup")];
+    await cluster.command("sql", WORKLOAD, key, "--export", file);
+    await cluster.command("backup", backup);
+    const objects = await cluster.command("objects", WORKLOAD);
+    for (const name of ["ada", "Store/ada"]) {
+      const commands = [
+        ["sql", WORKLOAD, name, "SELECT * FROM _cf_KV"],
+        ["sql", WORKLOAD, name, "--write", "CREATE TABLE notes (text)"],
+        ["sql", WORKLOAD, name, "--import", file],
+        ["restore", backup, "--workload", WORKLOAD, "--key", name],
+        ["restore", backup, "--workload", WORKLOAD, "--key", key, "--as", name],
+        ["erase", WORKLOAD, name, "--yes"],
+      ];
+      for (const words of commands) await assert.rejects(cluster.command(...words), /call sequences-objects Store\/ada --method key/, words.join(" "));
+    }
+    assert.equal(await cluster.command("objects", WORKLOAD), objects);
+    await assert.rejects(cluster.command("restore", backup, "--workload", "sequences", "--key", key), /its objects are in sequences-objects/);
   });
 
   it("stores nothing for an object that is only read", async () => {
@@ -81,6 +104,19 @@ describe("operating Durable Objects", () => {
     writeFileSync(join(checkout, "wrangler.toml"), readFileSync(join(deployment.project, "wrangler.toml"), "utf8").replaceAll("Store", "Shop"));
     writeFileSync(join(checkout, "worker.js"), "export class Shop {}\nexport default { fetch: () => new Response() };");
     await assert.rejects(cluster.command("deploy", checkout), /would lose the class Store/);
+    assert.deepEqual(await run("kept", ["get", "price"]), ["number 1.5"]);
+  });
+
+  it("deploys nothing if a file is saved between the two builds", async (t) => {
+    const checkout = mkdtempSync(join(tmpdir(), "shardloom-checkout-"));
+    t.after(() => rmSync(checkout, { recursive: true }));
+    writeFileSync(join(checkout, "wrangler.toml"), readFileSync(join(deployment.project, "wrangler.toml")));
+    writeFileSync(join(checkout, "worker.js"), "export class Store {}\nexport default { fetch: () => new Response() };\n");
+    const save = async () => {
+      await until("the objects' build", () => existsSync(join(checkout, `.shardloom/wrangler/objects/${WORKLOAD}.wasm`)), { timeoutMs: 300_000 });
+      appendFileSync(join(checkout, "worker.js"), "export const revision = 2;\n");
+    };
+    await Promise.all([save(), assert.rejects(cluster.command("deploy", checkout), /nothing was deployed: a source file changed/)]);
     assert.deepEqual(await run("kept", ["get", "price"]), ["number 1.5"]);
   });
 

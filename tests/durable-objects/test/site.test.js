@@ -99,6 +99,13 @@ describe("a Wrangler project", () => {
     assert.match(await cluster.command("workloads", "site-objects", "--json"), /teal/);
     await assert.rejects(cluster.command("deploy", PROJECT, "--limit", "deadline_ms=5"), /does not accept --limit/);
     await assert.rejects(cluster.command("deploy", join(PROJECT, "wrangler.jsonc")), /pass the directory/);
+    await assert.rejects(cluster.command("deploy", join(PROJECT, "worker.js")), /pass the directory/);
+  });
+
+  it("overrides variables that are not strings", async () => {
+    assert.deepEqual(await endpoint.json("/variables"), Array(2).fill([true, 3, 5]));
+    await cluster.command("deploy", PROJECT, "--config", "DEBUG=false", "--config", 'LIMITS={"rooms":9}', "--config", "RATE=none");
+    assert.deepEqual(await endpoint.json("/variables"), Array(2).fill([false, 9, "none"]));
   });
 
   it("rolls back a call whose response never ends, and logs why", async () => {

@@ -7,6 +7,7 @@ mod completion;
 pub(crate) mod data;
 pub(crate) mod deployment;
 mod develop;
+mod durable_objects;
 mod monitor;
 mod objects;
 mod placement;

@@ -8,11 +8,9 @@ use shardloom_protocol::workload::WorkloadSpec;
 use super::application::BuiltWorkload;
 use super::gateway_links::list_workloads;
 use crate::client::Client;
+use crate::commands::durable_objects::lost_classes;
 use crate::prompt::require_consent;
 
-/// The configuration value in which the build of a Wrangler project lists its classes, including deleted
-/// ones.
-const CLASSES_SETTING: &str = "SHARDLOOM_CLASSES";
 pub(super) const COPY_ADVICE: &str =
     "For a separate copy, change the names in `name`, `hosts`, `config` and `grants` of each project.";
 
@@ -125,13 +123,4 @@ fn invokes(gateway: &WorkloadSpec, target: &str) -> bool {
 fn mentions(spec: &WorkloadSpec, target: &str) -> bool {
     spec.config.values().any(|value| value == target)
         || spec.grants.iter().any(|grant| grant.allows_messages(target) || grant.allows_queries(target))
-}
-
-/// Returns the Durable Object classes of `old` that `new` lacks.
-pub(super) fn lost_classes<'a>(old: &'a WorkloadSpec, new: &WorkloadSpec) -> impl Iterator<Item = &'a str> {
-    classes(old).filter(|class| classes(new).all(|other| other != *class))
-}
-
-fn classes(spec: &WorkloadSpec) -> impl Iterator<Item = &str> {
-    spec.config.get(CLASSES_SETTING).into_iter().flat_map(|list| list.split(','))
 }

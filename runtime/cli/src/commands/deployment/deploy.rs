@@ -186,12 +186,15 @@ impl Deploy {
                     .push(BuiltWorkload::from_project(&directory, project, policy).context(NOT_DEPLOYED)?);
             }
             let component = project_component(&directory, &project, policy).context(NOT_DEPLOYED)?;
+            if wrangler::is_project(&self.file) && !self.no_build {
+                wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;
+            }
             shard_function = shard_function.or_else(|| project.shard_function_path(&directory));
             (name, component, project.deploy.merge(flags)?)
         } else {
             ensure!(
-                !wrangler::is_config_file(&self.file),
-                "{} is not a component: pass the directory that contains it",
+                !wrangler::is_project_file(&self.file),
+                "{} is not a component: pass the directory of its project",
                 self.file.display()
             );
             (self.name.clone().map_or_else(|| name_from_file(&self.file), Ok)?, self.file.clone(), flags)

@@ -7,7 +7,7 @@ use crate::output;
 
 #[derive(Default)]
 pub(crate) struct GatewayLinks {
-    pub(super) is_gateway: bool,
+    pub(crate) is_gateway: bool,
     /// The gateways that call the workload.
     pub(super) gateways: Vec<String>,
     /// The workloads that it calls, if it is a gateway.

@@ -3,10 +3,10 @@
 use clap::Args;
 use shardloom_api::workloads::{ROLL_BACK, RollBackQuery, SHOW, VersionChange, WorkloadDetails};
 
-use super::application_guard::lost_classes;
 use super::differences;
 use super::gateway_links::GatewayLinks;
 use crate::client::{LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::commands::durable_objects::lost_classes;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::{access_changes, output};

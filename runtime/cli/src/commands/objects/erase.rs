@@ -4,6 +4,7 @@ use clap::Args;
 use shardloom_api::objects::{self, ERASE};
 
 use crate::client::LONG_TIMEOUT;
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 
@@ -35,6 +36,9 @@ impl Erase {
         ))?;
         let response =
             client.request(&ERASE, &workload, &(), &objects::Erase { key: key.clone() }, LONG_TIMEOUT)?;
+        if !response.value.kept_anything {
+            durable_objects::check_key(&client, &workload, &key)?;
+        }
         global.output().print(&response.json, || match response.value.kept_anything {
             true => format!("erased {key} from {workload}"),
             false => {

@@ -260,10 +260,12 @@ impl Resume {
             });
         };
         let response = client.request(&RESUME, name, &(), &(), LONG_TIMEOUT)?;
-        global
-            .output()
-            .print(&response.json, || format!("resumed timers and message delivery for {name}\n"))?;
-        GatewayLinks::read(&client, name).note_unchanged_targets();
+        let links = GatewayLinks::read(&client, name);
+        global.output().print(&response.json, || match links.is_gateway {
+            true => format!("{name} is a gateway, and has no timers or messages to resume\n"),
+            false => format!("resumed timers and message delivery for {name}\n"),
+        })?;
+        links.note_unchanged_targets();
         Ok(())
     }
 }

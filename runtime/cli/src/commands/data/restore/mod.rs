@@ -30,6 +30,7 @@ use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use super::backup::describe_partial;
 use crate::client::Client;
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::upload::check_level;
@@ -127,6 +128,11 @@ impl Restore {
             self.past.backup.is_none() || self.key.is_some(),
             "--backup restores one object: pass --workload and --key"
         );
+        if let [workload] = &self.workload[..]
+            && let Some(destination) = self.copy_key.as_ref().or(self.key.as_ref())
+        {
+            durable_objects::check_key(&client, workload, destination)?;
+        }
         self.directory = self.directory.or(self.past.backup.take());
         self.past.backup.clone_from(&self.directory);
         if self.past.moment().is_some() || self.copy_key.is_some() {
@@ -235,7 +241,17 @@ impl Restore {
         key: &str,
         global: &Global,
     ) -> anyhow::Result<()> {
-        let scope = backup.names().get(workload).map(reshard::scope_of);
+        let names = backup.names();
+        if let Some(SavedWorkloadState::Deployed(saved)) = names.get(workload) {
+            let current = saved.running().take(1);
+            let targets = Vec::from_iter(current.flat_map(|version| version.spec.invoked_workloads()));
+            ensure!(
+                targets.is_empty(),
+                "cannot use --key: {workload} is a gateway, and its objects are in {}",
+                targets.join(", ")
+            );
+        }
+        let scope = names.get(workload).map(reshard::scope_of);
         ensure!(
             scope == Some(StateScope::Object),
             "cannot use --key: {workload} uses shard scope in this backup, so it has no objects"

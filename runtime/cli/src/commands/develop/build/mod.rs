@@ -50,6 +50,9 @@ impl Build {
         for (directory, project) in project.clone().with_listed(&root)? {
             build(&directory, &project)?;
         }
+        if wrangler::is_project(&self.directory) {
+            wrangler::ensure_one_revision(&root)?;
+        }
         let component = project.component_path(&root);
         let bytes = std::fs::read(&component).with_context(|| component.display().to_string())?;
         let inspection = inspect(&bytes)?;

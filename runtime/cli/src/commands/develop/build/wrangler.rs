@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, ensure};
 use shardloom_api::text::decode;
 
+use super::fingerprint::BuildStatus;
 use super::javascript;
 use crate::commands::develop::embedded::TEMPLATES;
 use crate::commands::develop::new::write_file;
@@ -14,6 +15,7 @@ use crate::deploy_options::DeployOptions;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind};
 
 const CONFIG_FILES: [&str; 3] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
+const SOURCE_EXTENSIONS: [&str; 10] = ["c", "go", "js", "jsx", "mjs", "mts", "py", "rs", "ts", "tsx"];
 const GENERATED_DIRECTORY: &str = ".shardloom/wrangler";
 
 /// Returns whether the Wrangler file defines the project. A `shardloom.toml` without a `language` only adds
@@ -26,9 +28,11 @@ pub(crate) fn is_project(directory: &Path) -> bool {
     CONFIG_FILES.iter().any(|name| directory.join(name).exists()) && has_language() != Some(true)
 }
 
-/// Returns whether a path names a Wrangler file or a `shardloom.toml`.
-pub(crate) fn is_config_file(path: &Path) -> bool {
-    path.ends_with(PROJECT_FILE) || CONFIG_FILES.iter().any(|name| path.ends_with(name))
+/// Returns whether a path names a Wrangler file, a `shardloom.toml` or a source file.
+pub(crate) fn is_project_file(path: &Path) -> bool {
+    path.ends_with(PROJECT_FILE)
+        || CONFIG_FILES.iter().any(|name| path.ends_with(name))
+        || path.extension().is_some_and(|found| SOURCE_EXTENSIONS.iter().any(|source| found == *source))
 }
 
 /// Returns the flags of a deploy that apply to the objects as well as to the Worker.
@@ -62,6 +66,19 @@ pub(crate) fn project_directory(directory: &Path) -> anyhow::Result<PathBuf> {
     javascript::run_script(&generated, "wrangler-project.js", &directory.canonicalize()?)
         .context("cannot translate the Wrangler project")?;
     Ok(generated)
+}
+
+/// Fails if the source has changed since the objects were built. The Worker is built after them, from the
+/// same files.
+pub(crate) fn ensure_one_revision(generated: &Path) -> anyhow::Result<()> {
+    for path in Project::open(generated)?.gateway.workloads {
+        let directory = generated.join(path);
+        ensure!(
+            BuildStatus::check(&directory, &Project::open(&directory)?)? != BuildStatus::OutOfDate,
+            "a source file changed during the build, so the Worker may not match its objects; repeat the command"
+        );
+    }
+    Ok(())
 }
 
 /// Brings the generated project's SDK up to date with this binary.

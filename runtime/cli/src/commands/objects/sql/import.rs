@@ -20,6 +20,7 @@ use super::migrate::deployed_migrations;
 use super::{csv_import, file_header, paste_hint};
 use crate::client::{Client, LONG_TIMEOUT};
 use crate::commands::data::restore::past::undo_hint;
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::staged_object::is_rejection;
@@ -59,6 +60,7 @@ impl Import {
              --write, or pass --append"
         );
         let client = global.client()?;
+        durable_objects::check_key(&client, workload, key)?;
         // A node of an earlier release has no list.
         let migrations = deployed_migrations(&client, workload)
             .ok()

@@ -33,6 +33,7 @@ use super::all_objects;
 use crate::client::{ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::client_error::parse;
 use crate::commands::data::restore::past::{PastFlags, undo_hint};
+use crate::commands::durable_objects;
 use crate::duration::Timeout;
 use crate::global::Global;
 use crate::terminal;
@@ -233,8 +234,18 @@ fn execute(global: &Global, workload: &str, request: &SqlRequest) -> anyhow::Res
         .header("content-type", "application/json")
         .deadline(LONG_TIMEOUT);
     let statement = request.statement.as_deref().unwrap_or_default();
-    let response = global.client()?.send(outgoing).map_err(|error| explain(error, statement));
     let lacks_key = request.statement.is_none() && request.key.to_ascii_lowercase().starts_with("select ");
+    let client = global.client()?;
+    if request.write {
+        durable_objects::check_key(&client, workload, &request.key)?;
+    }
+    let response = client.send(outgoing);
+    if !lacks_key
+        && matches!(&response, Err(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound))
+    {
+        durable_objects::check_key(&client, workload, &request.key)?;
+    }
+    let response = response.map_err(|error| explain(error, statement));
     let response =
         if lacks_key { response.context("pass a key or --all before the statement")? } else { response? };
     Ok(parse(&response.server, &response.body)?)
