@@ -6,12 +6,13 @@ use std::io::Write;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::sync::OnceLock;
+use std::sync::{Mutex, OnceLock, PoisonError};
 
 use anyhow::{Context, Result, bail};
 use shardloom_control::level::LEVEL;
 
-static BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
+static SELECTED_BINARY: Mutex<Option<PathBuf>> = Mutex::new(None);
+static DEFAULT_BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
 static OLDER_BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
 
 /// The highest format level that [`older_binary`] reads, which is the level of the first release.
@@ -21,9 +22,13 @@ pub const RELEASED_LEVEL: u64 = 10;
 /// The highest format level that [`binary`] reads.
 pub const NEWEST_LEVEL: u64 = LEVEL.0 as u64;
 
-/// Returns the `shardloom` binary: `SHARDLOOM_BIN` if set, or else a fresh build next to this program.
+/// Returns the `shardloom` binary that [`use_binary`] selected. The default is `SHARDLOOM_BIN` if set, or
+/// else a fresh build next to this program.
 pub fn binary() -> Result<PathBuf> {
-    let lookup = BINARY.get_or_init(|| match std::env::var_os("SHARDLOOM_BIN") {
+    if let Some(path) = SELECTED_BINARY.lock().unwrap_or_else(PoisonError::into_inner).clone() {
+        return Ok(path);
+    }
+    let lookup = DEFAULT_BINARY.get_or_init(|| match std::env::var_os("SHARDLOOM_BIN") {
         Some(path) => Ok(path.into()),
         None => build(&["--package", "shardloom"], "shardloom").map_err(|error| format!("{error:#}")),
     });
@@ -74,9 +79,9 @@ pub fn binary_at_level(level: u64) -> Result<PathBuf> {
     Ok(path)
 }
 
-/// Overrides the binary for this process. Has no effect after the first call to [`binary`].
+/// Selects the binary for all later calls to [`binary`] in this process.
 pub fn use_binary(path: PathBuf) {
-    let _ = BINARY.set(Ok(path));
+    *SELECTED_BINARY.lock().unwrap_or_else(PoisonError::into_inner) = Some(path);
 }
 
 /// Returns the path of a guest's component, in `SHARDLOOM_GUESTS` or else `target/guests`. Fails if it has
@@ -142,4 +147,17 @@ pub fn profile_directory() -> Result<PathBuf> {
     let program = std::env::current_exe()?;
     let directory = program.ancestors().skip(1).find(|path| !path.ends_with("deps"));
     Ok(directory.context("this program has no parent directory")?.to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn latest_selection_replaces_a_binary_in_use() {
+        for name in ["tested", "instrumented"] {
+            use_binary(name.into());
+            assert_eq!(binary().unwrap(), Path::new(name));
+        }
+    }
 }
