@@ -84,6 +84,24 @@ fn invalid_components_are_rejected() {
 }
 
 #[test]
+fn content_identifies_a_component_whatever_its_name() {
+    with_cluster(ClusterOptions::new(1), |cluster| {
+        let component = std::fs::read(artefacts::guest("echo")?)?;
+        for stem in ["app", "shardloom", "wrangler"] {
+            for extension in ["", ".wasm", ".js", ".go", ".py", ".toml", ".json"] {
+                let name = format!("{stem}{extension}");
+                let stderr = deploy_error(cluster, &write_file(cluster, &name, b"export default {};")?)?;
+                ensure!(stderr.contains("pass the directory"), "source code in {name}: {stderr}");
+                let path = write_file(cluster, &name, &component)?;
+                let output = cluster.cli_output(&["deploy", &path.display().to_string(), "--name", "app"])?;
+                ensure!(output.status.success(), "a component in {name}: {output:?}");
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn upload_must_match_length_and_digest() {
     with_cluster(ClusterOptions::new(2), |cluster| {
         cluster.deploy("word-count", "words", &[])?;

@@ -192,11 +192,6 @@ impl Deploy {
             shard_function = shard_function.or_else(|| project.shard_function_path(&directory));
             (name, component, project.deploy.merge(flags)?)
         } else {
-            ensure!(
-                !wrangler::is_project_file(&self.file),
-                "{} is not a component: pass the directory of its project",
-                self.file.display()
-            );
             (self.name.clone().map_or_else(|| name_from_file(&self.file), Ok)?, self.file.clone(), flags)
         };
         workloads.push(

@@ -15,7 +15,6 @@ use crate::deploy_options::DeployOptions;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind};
 
 const CONFIG_FILES: [&str; 3] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
-const SOURCE_EXTENSIONS: [&str; 10] = ["c", "go", "js", "jsx", "mjs", "mts", "py", "rs", "ts", "tsx"];
 const GENERATED_DIRECTORY: &str = ".shardloom/wrangler";
 
 /// Returns whether the Wrangler file defines the project. A `shardloom.toml` without a `language` only adds
@@ -26,13 +25,6 @@ pub(crate) fn is_project(directory: &Path) -> bool {
         Some(text.parse::<toml::Table>().ok()?.contains_key("language"))
     };
     CONFIG_FILES.iter().any(|name| directory.join(name).exists()) && has_language() != Some(true)
-}
-
-/// Returns whether a path names a Wrangler file, a `shardloom.toml` or a source file.
-pub(crate) fn is_project_file(path: &Path) -> bool {
-    path.ends_with(PROJECT_FILE)
-        || CONFIG_FILES.iter().any(|name| path.ends_with(name))
-        || path.extension().is_some_and(|found| SOURCE_EXTENSIONS.iter().any(|source| found == *source))
 }
 
 /// Returns the flags of a deploy that apply to the objects as well as to the Worker.
