@@ -104,7 +104,7 @@ describe("a Wrangler project", () => {
 
   it("overrides variables that are not strings", async () => {
     assert.deepEqual(await endpoint.json("/variables"), Array(2).fill([true, 3, 5]));
-    await cluster.command("deploy", PROJECT, "--config", "DEBUG=false", "--config", 'LIMITS={"rooms":9}', "--config", "RATE=none");
+    await cluster.command("deploy", PROJECT, "--config", "DEBUG=False", "--config", 'LIMITS={"rooms":9}', "--config", "RATE=none");
     assert.deepEqual(await endpoint.json("/variables"), Array(2).fill([false, 9, "none"]));
   });
 

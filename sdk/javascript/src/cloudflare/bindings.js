@@ -24,6 +24,8 @@ function read(name) {
   if (typeof name === "symbol" || name in bindings) return Reflect.get(bindings, name);
   const text = setting(name, Error);
   if (text === undefined || !manifest.jsonVars.includes(name)) return text;
+  // As a string, `False` would be truthy.
+  if (/^\s*(true|false)\s*$/i.test(text)) return text.trim().toLowerCase() === "true";
   try {
     // Each read must return the same object.
     return (bindings[name] = JSON.parse(text));
