@@ -4,7 +4,7 @@
 
 mod c_guest;
 mod cargo_tool;
-mod check;
+pub mod check;
 mod commands;
 mod conformance;
 mod demo;
@@ -17,6 +17,7 @@ mod lint;
 mod parallel;
 mod python_guest;
 mod runner;
+mod sdk_files;
 mod simulate;
 mod sqlite;
 pub mod step;

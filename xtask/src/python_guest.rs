@@ -7,9 +7,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result};
 
 use crate::guest_build::{self, BuildStatus};
-use crate::runner;
-use crate::suite::Skips;
+use crate::suite::{Skips, Tier};
 use crate::wasm_target::{repository, run, succeeds, tools};
+use crate::{runner, sdk_files};
 
 /// The Python client's optional dependency, as in its `pyproject.toml`.
 pub(crate) const WEBSOCKETS: &str = "websockets==16.1.1";
@@ -43,7 +43,7 @@ pub(crate) fn build(module: &Path, out: &Path) -> Result<BuildStatus> {
 }
 
 /// Runs the SDK's tests.
-pub(crate) fn test() -> Result<Skips> {
+pub(crate) fn test(tier: Tier) -> Result<Skips> {
     let compiler = compiler()?;
     let packages = tools()?.join(PACKAGES.join("+"));
     if !packages.join("flask").exists() {
@@ -55,8 +55,10 @@ pub(crate) fn test() -> Result<Skips> {
     }
     let mut tests = runner::command("python3", "sdk/python")?;
     tests.env("PATH", path_with(vec![compiler.join("bin")])?);
-    tests.env("PYTHONPATH", std::env::join_paths([compiler, packages, test_tools])?);
-    tests.args(["-m", "unittest", "discover", "--quiet", "tests"]);
+    let modules = repository().join(sdk_files::PYTHON.directory);
+    tests.env("PYTHONPATH", std::env::join_paths([modules, compiler, packages, test_tools])?);
+    tests.args(["-m", "unittest", "--quiet"]);
+    tests.args(sdk_files::PYTHON.select(tier)?.iter().map(|name| name.trim_end_matches(".py")));
     runner::run(tests)
 }
 

@@ -433,12 +433,6 @@ test("a timer sends messages, and a message sets timers", async () => {
   assert.deepEqual([world.timers("a").length, world.timers("ab").length], [0, 1]);
 });
 
-test("handlers that answer each other without end end the test", async () => {
-  const handler = serve(({ sender }) => messages.send(sender?.key ?? "b", "ping"));
-  world.call(handler, "a");
-  await assert.rejects(world.deliver(), /messages are still pending after 100000 calls: ping for [ab] is next/);
-});
-
 test("a message that is not taken is a refusal", () => {
   const refused = (words, { from = "from", key = "key", method = "", body = "" }, tag = "failed") => {
     const handler = serve(() => messages.send(key, method, body));

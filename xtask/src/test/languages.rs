@@ -6,9 +6,9 @@ use std::process::Command;
 use anyhow::Result;
 
 use super::client_packages;
-use crate::suite::Skips;
+use crate::suite::{Skips, Tier};
 use crate::wasm_target::{repository, succeeds};
-use crate::{javascript_guest, runner};
+use crate::{javascript_guest, runner, sdk_files};
 
 /// The guest SDK and the guests that are tested with it. They are outside the workspace, because guest
 /// authors copy them.
@@ -37,8 +37,14 @@ pub(super) fn rust_sdk() -> Result<Skips> {
     Ok(skips)
 }
 
-pub(super) fn javascript_sdk() -> Result<Skips> {
-    npm_run("sdk/javascript", "test", &[])
+pub(super) fn javascript_sdk(tier: Tier) -> Result<Skips> {
+    if tier == Tier::All {
+        return npm_run("sdk/javascript", "test", &[]);
+    }
+    let mut node = runner::command("node", "sdk/javascript")?;
+    node.args(["--import", "./testing/register.js", "--test"]);
+    node.args(sdk_files::JAVASCRIPT.select(tier)?.iter().map(|name| format!("test/{name}")));
+    runner::run(node)
 }
 
 pub(super) fn clients() -> Result<Skips> {

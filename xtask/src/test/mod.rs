@@ -13,7 +13,9 @@ use shardloom_harness::artefacts;
 use self::nextest::Nextest;
 use crate::suite::{self, Report, Suite, Tier};
 use crate::wasm_target::Toolchain;
-use crate::{c_guest, conformance, go_guest, guests, python_guest, step, system_packages, wasm_target};
+use crate::{
+    c_guest, conformance, go_guest, guests, parallel, python_guest, step, system_packages, wasm_target,
+};
 
 pub(crate) use self::languages::{SDK_MANIFESTS, SDK_TARGET};
 
@@ -91,9 +93,18 @@ pub fn prepare(tier: Tier, toolchain: &Toolchain, install_packages: bool) -> Res
     if install_packages {
         system_packages::install(tier)?;
     }
-    guests::build_for(tier, toolchain)?;
-    step::cargo(["test", "--locked", "--workspace", "--no-run"]).run()?;
+    // Downloads and the guests' builds often leave a core idle.
+    parallel::join(
+        || prepare_guests(tier, toolchain),
+        || step::cargo(["test", "--locked", "--workspace", "--no-run"]).run(),
+    )?;
     artefacts::use_binary(artefacts::profile_directory()?.join("shardloom"));
+    Ok(())
+}
+
+/// Builds the guests, and fetches the tools with which tests build and call others.
+fn prepare_guests(tier: Tier, toolchain: &Toolchain) -> Result<()> {
+    guests::build_for(tier, toolchain)?;
     if tier >= Tier::Ci {
         client_packages::install()?;
     }
@@ -106,8 +117,8 @@ pub fn prepare(tier: Tier, toolchain: &Toolchain, install_packages: bool) -> Res
 /// Returns the suites of a tier that nextest does not run. Of the concurrent ones, the longest come first.
 pub fn other_suites(tier: Tier, toolchain: &Toolchain) -> Vec<Suite<'_>> {
     let suites = [
-        (Tier::Ci, Suite::concurrent("javascript-sdk", languages::javascript_sdk)),
-        (Tier::Ci, Suite::concurrent("python-sdk", python_guest::test)),
+        (Tier::Ci, Suite::concurrent("javascript-sdk", move || languages::javascript_sdk(tier))),
+        (Tier::Ci, Suite::concurrent("python-sdk", move || python_guest::test(tier))),
         (Tier::All, Suite::concurrent("conformance", || conformance::build_and_test(toolchain))),
         (Tier::All, Suite::concurrent("go-sdk", go_guest::test)),
         (Tier::All, Suite::concurrent("rust-sdk", languages::rust_sdk)),

@@ -188,9 +188,15 @@ fn config_named(name: &str) -> ModelConfig {
     configs().into_iter().find(|config| config.name == name).expect("the table names worlds that there are")
 }
 
-/// Seeds that last exposed a rule for which few seeds fail. They are tried first.
-const KNOWN_SEEDS: [(Rule, u64); 3] =
-    [(Rule::UnheardByQuorum, 518), (Rule::GrantWithQuorum, 349), (Rule::SnapshotAtomic, 4_522)];
+/// Seeds that last exposed a rule for which few seeds fail. They are tried first. If a change to the
+/// simulation makes the test take minutes, copy the new seeds from its output.
+const KNOWN_SEEDS: [(Rule, u64); 5] = [
+    (Rule::CopyFromSameDisk, 1_497),
+    (Rule::GrantWithQuorum, 497),
+    (Rule::GrantWithinBound, 1_919),
+    (Rule::SnapshotAtomic, 4_064),
+    (Rule::UnheardByQuorum, 1_406),
+];
 
 fn first_failing_seed<T>(rule: Rule, run: impl Fn(u64) -> Result<T, Violation>) -> Option<String> {
     let known_seeds = KNOWN_SEEDS.iter().filter(|(known_rule, _)| *known_rule == rule).map(|(_, seed)| *seed);

@@ -101,7 +101,7 @@ impl ReleaseCheck {
 }
 
 fn suites<'a>(toolchain: &'a Toolchain, binaries: &'a Binaries) -> Vec<Suite<'a>> {
-    let mut suites = Vec::new();
+    let mut suites = vec![Suite::new("check", || xtask::check::all().map(|()| Skips::new()))];
     for number in 1..=RUST_PARTITIONS {
         suites.push(Suite::new(format!("rust-{number}"), move || {
             let tests = nextest(&format!("not ({H2SPEC_TEST} | {AUTOBAHN_TEST} | {PACKAGE_TESTS})"));
