@@ -25,10 +25,10 @@ function read(name) {
   const text = setting(name, Error);
   if (text === undefined || !manifest.jsonVars.includes(name)) return text;
   // As a string, `False` would be truthy.
-  if (/^\s*(true|false)\s*$/i.test(text)) return text.trim().toLowerCase() === "true";
+  const json = /^\s*(true|false)\s*$/i.test(text) ? text.toLowerCase() : text;
   try {
     // Each read must return the same object.
-    return (bindings[name] = JSON.parse(text));
+    return (bindings[name] = JSON.parse(json));
   } catch {
     // A flag or a secret has replaced the variable with plain text.
     return text;
