@@ -33,7 +33,7 @@ impl Check {
     }
 }
 
-/// Runs every check except that of the advisories.
+/// Runs every check except `--advisories`.
 pub fn all() -> Result<()> {
     lint_sources()?;
     step::cargo(["test", "--locked", "--package", "shardloom-tidy"]).run()?;

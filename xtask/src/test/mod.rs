@@ -95,14 +95,15 @@ pub fn prepare(tier: Tier, toolchain: &Toolchain, install_packages: bool) -> Res
     }
     // Downloads and the guests' builds often leave a core idle.
     parallel::join(
-        || prepare_guests(tier, toolchain),
+        // Report a failure immediately, because `join` waits for the much longer workspace build.
+        || prepare_guests(tier, toolchain).inspect_err(|error| eprintln!("xtask: {error:#}")),
         || step::cargo(["test", "--locked", "--workspace", "--no-run"]).run(),
     )?;
     artefacts::use_binary(artefacts::profile_directory()?.join("shardloom"));
     Ok(())
 }
 
-/// Builds the guests, and fetches the tools with which tests build and call others.
+/// Builds the guests, and installs the client packages and language toolchains that the tests need.
 fn prepare_guests(tier: Tier, toolchain: &Toolchain) -> Result<()> {
     guests::build_for(tier, toolchain)?;
     if tier >= Tier::Ci {
