@@ -5,7 +5,11 @@ use anyhow::Result;
 use clap::Args;
 
 use crate::test::{SDK_MANIFESTS, SDK_TARGET};
+use crate::wasm_target::repository;
 use crate::{cargo_tool, lint, parallel, step};
+
+/// Runs clippy on the targets that cargo's arguments select, and fails on any warning.
+type Clippy = fn(&[&str]) -> Result<()>;
 
 /// Check formatting, lints, documentation, dependencies and tidiness.
 #[derive(Args)]
@@ -16,7 +20,7 @@ pub(crate) struct Check {
     /// Check only Python, JavaScript, TypeScript and Go files.
     #[arg(long)]
     scripts: bool,
-    /// Omit rustdoc, which the release check runs, and `tests/tidy`, which every test tier includes.
+    /// Reuse the tests' compiled dependencies, and omit rustdoc and `tests/tidy`. For use after the tests.
     #[arg(long, conflicts_with_all = ["advisories", "scripts"])]
     ci: bool,
 }
@@ -29,18 +33,18 @@ impl Check {
         if self.scripts {
             return lint::run();
         }
-        if self.ci { lint_sources() } else { all() }
+        if self.ci { lint_sources(clippy_on_test_build) } else { all() }
     }
 }
 
 /// Runs every check except `--advisories`.
 pub fn all() -> Result<()> {
-    lint_sources()?;
+    lint_sources(clippy)?;
     step::cargo(["test", "--locked", "--package", "shardloom-tidy"]).run()?;
     step::cargo(["doc", "--workspace", "--no-deps", "--locked"]).env("RUSTDOCFLAGS", "-D warnings").run()
 }
 
-fn lint_sources() -> Result<()> {
+fn lint_sources(run_clippy: Clippy) -> Result<()> {
     install_components()?;
     check_formatting()?;
     let other_checks = || {
@@ -49,7 +53,7 @@ fn lint_sources() -> Result<()> {
         // Advisories are excluded, because checking a commit must give the same result tomorrow.
         deny(&["bans", "licenses", "sources"])
     };
-    parallel::join(other_checks, lint_workspace).map(drop)
+    parallel::join(other_checks, || lint_workspace(run_clippy)).map(drop)
 }
 
 fn check_formatting() -> Result<()> {
@@ -67,10 +71,10 @@ fn check_formatting() -> Result<()> {
     Ok(())
 }
 
-fn lint_workspace() -> Result<()> {
-    clippy(&["--workspace", "--all-targets"])?;
+fn lint_workspace(run_clippy: Clippy) -> Result<()> {
+    run_clippy(&["--workspace", "--all-targets"])?;
     // Test targets enable the `failpoints` feature, so only this run checks the code that users build.
-    clippy(&["--workspace"])
+    run_clippy(&["--workspace"])
 }
 
 fn lint_rust_sdk() -> Result<()> {
@@ -82,6 +86,13 @@ fn lint_rust_sdk() -> Result<()> {
 
 fn clippy(arguments: &[&str]) -> Result<()> {
     step::cargo(["clippy", "--locked"].iter().chain(arguments).chain(&["--", "-D", "warnings"])).run()
+}
+
+/// Saves checking the dependencies, but lints every crate again on each run.
+fn clippy_on_test_build(arguments: &[&str]) -> Result<()> {
+    step::cargo(["build", "--locked", "--profile", "test"].iter().chain(arguments))
+        .env("RUSTC_WORKSPACE_WRAPPER", repository().join("xtask/lint/clippy-wrapper"))
+        .run()
 }
 
 /// Installs rustfmt and clippy if needed. They are in rustup's default profile, but not in the minimal one.
@@ -96,4 +107,47 @@ fn install_components() -> Result<()> {
 
 fn deny(checks: &[&str]) -> Result<()> {
     step::program(cargo_tool::DENY.ensure()?, ["--workspace", "--locked", "check"].iter().chain(checks)).run()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    const MAIN: &str = "fn main() {\n    sample::run();\n}\n";
+    const SOURCES: [(&str, &str); 4] = [
+        ("build.rs", "fn main() {}\n"),
+        ("src/lib.rs", "pub fn run() {}\n"),
+        ("src/main.rs", MAIN),
+        ("examples/example.rs", MAIN),
+    ];
+    /// rustc accepts this item, and clippy warns about it.
+    const WARNING: &str = "const _: &'static str = \"\";\n";
+
+    #[test]
+    fn checks_every_target_and_keeps_the_compiled_binary() {
+        install_components().unwrap();
+        let root = tempfile::tempdir().unwrap();
+        let path = |file: &str| root.path().join(file).display().to_string();
+        let write = |file: &str, text: &str| {
+            fs::create_dir_all(root.path().join(file).parent().unwrap()).unwrap();
+            fs::write(path(file), text).unwrap();
+        };
+        write("Cargo.toml", "[package]\nname = \"sample\"\nedition = \"2024\"\n[workspace]\n");
+        for (file, text) in SOURCES {
+            write(file, text);
+        }
+        let (manifest, target) = (path("Cargo.toml"), path("target"));
+        let arguments = ["--manifest-path", &manifest, "--target-dir", &target, "--all-targets"];
+        step::cargo(["build"].iter().chain(&arguments)).run().unwrap();
+
+        for (file, text) in SOURCES {
+            write(file, &format!("{text}{WARNING}"));
+            assert!(clippy_on_test_build(&arguments).is_err(), "{file} was not linted");
+            write(file, text);
+            clippy_on_test_build(&arguments).unwrap();
+        }
+        assert!(step::program(path("target/debug/sample"), ["--version"]).succeeds());
+    }
 }
