@@ -193,7 +193,7 @@ fn tarball_has_completions_and_manual() -> Result<()> {
     let tarball = package("tarball", "tarball")?;
     let directory = tempfile::tempdir()?;
     stdout_of(Command::new("tar").arg("-xzf").arg(&tarball).arg("-C").arg(directory.path()))?;
-    let root = fs::read_dir(directory.path())?.next().context("the token file is empty")??.path();
+    let root = fs::read_dir(directory.path())?.next().context("the tarball is empty")??.path();
     check_notices(&root)?;
     let mut program = Command::new(root.join("bin/shardloom"));
     clean_environment(&mut program, directory.path());

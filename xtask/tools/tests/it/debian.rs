@@ -35,7 +35,7 @@ impl DebianSystem {
         let system = Self { container, _directory: directory };
         until("the system to boot", BOOT_TIMEOUT, || {
             let state = system.run("systemctl is-system-running || true")?;
-            ensure!(matches!(state.trim(), "running" | "degraded"), "the victim is {state}");
+            ensure!(matches!(state.trim(), "running" | "degraded"), "the system is {state}");
             Ok(())
         })?;
         Ok(system)
