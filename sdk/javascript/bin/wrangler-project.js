@@ -10,10 +10,10 @@ import { checkEnvironment } from "./wrangler/environment.js";
 import { generateProject } from "./wrangler/project.js";
 
 try {
-  const [directory, ...extra] = process.argv.slice(2);
-  if (directory === undefined || extra.length > 0) throw new Error("usage: wrangler-project.js DIRECTORY");
+  const [directory, flagConfig = "{}", ...extra] = process.argv.slice(2);
+  if (directory === undefined || extra.length > 0) throw new Error("usage: wrangler-project.js DIRECTORY [CONFIG_JSON]");
   checkEnvironment(directory);
-  const { files, notes } = generateProject(realpathSync(directory), process.cwd());
+  const { files, notes } = generateProject(realpathSync(directory), process.cwd(), JSON.parse(flagConfig));
   for (const note of notes) console.error(`note: ${note}`);
   for (const [path, text] of Object.entries(files)) {
     // A newer file would cause a rebuild.

@@ -36,8 +36,8 @@ class Project {
     }
   }
 
-  generate() {
-    return generateProject(this.root, this.output);
+  generate(flagConfig) {
+    return generateProject(this.root, this.output, flagConfig);
   }
 
   #run(script, ...args) {
@@ -63,6 +63,27 @@ test("deploy options go to the workloads that they concern", () => {
   assert.deepEqual(summary(worker), ["chat", deploy.hosts, undefined, undefined, deploy.grants, undefined, "Café"]);
   assert.deepEqual(summary(objects), ["chat-objects", undefined, "token", "1h", deploy.grants, 5, "Café"]);
   assert.deepEqual({ ...worker.gateway }, { assets: "../../dist", fallback: "index.html", workloads: ["objects"] });
+});
+
+test("an override must have its variable's type", () => {
+  const vars = { BOOLEAN: true, NUMBER: 1, ARRAY: [], OBJECT: {}, STRING: "", NULL: null };
+  const overrides = { BOOLEAN: ["False", " TRUE\n"], NUMBER: ["0", "-1.5"], ARRAY: ["[1]"], OBJECT: ['{"a":1}'], STRING: ["no", "", "null", "1,5", '"1"', "{a:1}"] };
+  for (const name of Object.keys(vars)) {
+    for (const text of Object.values(overrides).flat()) {
+      const config = { [name]: text };
+      const byFlag = () => new Project({ vars }).generate(config);
+      const byFile = () => new Project({ vars }, { "shardloom.toml": stringify({ deploy: { config } }) }).generate();
+      const isValid = name === "STRING" || name === "NULL" || overrides[name].includes(text);
+      for (const generate of [byFlag, byFile]) {
+        if (isValid) assert.doesNotThrow(generate);
+        else assert.throws(generate, new RegExp(`overrides ${name} must be`), `${name}=${text}`);
+      }
+    }
+  }
+});
+
+test("a flag cannot take the name of a binding", () => {
+  assert.throws(() => new Project().generate({ ROOMS: "3" }), /ROOMS.* is the name of several variables or bindings/);
 });
 
 test("every format and encoding gives the same project", () => {

@@ -104,8 +104,9 @@ describe("a Wrangler project", () => {
 
   it("overrides variables that are not strings", async () => {
     assert.deepEqual(await endpoint.json("/variables"), Array(2).fill([true, 3, 5]));
-    await cluster.command("deploy", PROJECT, "--config", "DEBUG=False", "--config", 'LIMITS={"rooms":9}', "--config", "RATE=none");
-    assert.deepEqual(await endpoint.json("/variables"), Array(2).fill([false, 9, "none"]));
+    await cluster.command("deploy", PROJECT, "--config", "DEBUG=False", "--config", 'LIMITS={"rooms":9}', "--config", "RATE=0.5");
+    await assert.rejects(cluster.command("deploy", PROJECT, "--config", "DEBUG=no"), /DEBUG must be true or false/);
+    assert.deepEqual(await endpoint.json("/variables"), Array(2).fill([false, 9, 0.5]));
   });
 
   it("rolls back a call whose response never ends, and logs why", async () => {

@@ -1,5 +1,7 @@
 // Divides the table `[deploy]` of `shardloom.toml` between the gateway and the objects. The CLI validates the values.
 
+import { jsonType } from "../../src/cloudflare/variable.js";
+
 /** @import { Table } from "./config-file.js" */
 
 const GATEWAY_FIELDS = ["callers", "hosts", "origins", "reuse", "stream"];
@@ -30,8 +32,10 @@ export function deployOptionsOf(config, deploy, name, classes) {
   const cpuMs = config.table("limits").only(["cpu_ms"]).values.cpu_ms ?? CPU_MS;
   const limits = { deadline_ms: cpuMs, memory_bytes: MEMORY_BYTES, changes: CHANGES, ...deploy.table("limits").values };
   const shared = { timeout: "60s", ...pick(values, SHARED_FIELDS), config: { ...settings, ...deploy.stringMap("config") } };
+  const jsonVars = vars.filter(([, value]) => typeof value !== "string");
   return {
-    jsonVars: vars.filter(([, value]) => typeof value !== "string").map(([key]) => key),
+    // The round trip turns a TOML date into the string that the program reads.
+    varTypes: Object.fromEntries(jsonVars.map(([key, value]) => [key, jsonType(JSON.parse(JSON.stringify(value)))])),
     gateway: {
       key_from: "none",
       hosts: [`${name}.localhost`],

@@ -7,6 +7,7 @@ import { join, relative, resolve, sep } from "node:path";
 
 import { stringify } from "smol-toml";
 
+import { parseVariable } from "../../src/cloudflare/variable.js";
 import { assetsOf } from "./assets.js";
 import { MANIFEST_FILE, readManifest } from "./bundling.js";
 import { classesOf } from "./classes.js";
@@ -67,8 +68,9 @@ function moduleTypesOf(config) {
  *
  * @param {string} root The directory of the Wrangler file.
  * @param {string} output
+ * @param {Record<string, string>} flagConfig The values of `--config`. They are only checked here; the CLI applies them.
  */
-export function generateProject(root, output) {
+export function generateProject(root, output, flagConfig = {}) {
   const previous = readManifest(output);
   if (root === output) throw new Error("the generated project would overwrite your files: run `shardloom build` instead");
   const config = readWranglerFile(root);
@@ -85,7 +87,9 @@ export function generateProject(root, output) {
   const { classes, deleted, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
   const assets = assetsOf(config, overrides.table("gateway"), { root, notes });
   const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted]);
-  const names = [options.gateway.config, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
+  const settings = { ...options.gateway.config, ...flagConfig };
+  for (const [key, type] of Object.entries(options.varTypes)) parseVariable(key, type, settings[key] ?? "");
+  const names = [settings, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
   const repeated = names.find((name, index) => names.indexOf(name) !== index);
   if (repeated !== undefined) throw config.error(repeated, "is the name of several variables or bindings");
   /** @type {Omit<import("shardloom-cloudflare/manifest").Manifest, "directory">} */
@@ -93,7 +97,7 @@ export function generateProject(root, output) {
     workload,
     classes,
     namespaces,
-    jsonVars: options.jsonVars,
+    varTypes: options.varTypes,
     assetsBinding: assets?.binding,
     hasFallback: assets?.fallback !== undefined,
     allowsMissing,

@@ -7,6 +7,7 @@ import manifest from "shardloom-cloudflare/manifest";
 import { setting, settings } from "../setting.js";
 import { DurableObjectNamespace } from "./namespace.js";
 import { unsupportedObject } from "./unsupported.js";
+import { parseVariable } from "./variable.js";
 import { assets } from "./worker/assets.js";
 
 /** @type {Record<string, unknown>} */
@@ -23,16 +24,10 @@ if (manifest.assetsBinding !== undefined) bindings[manifest.assetsBinding] = ass
 function read(name) {
   if (typeof name === "symbol" || name in bindings) return Reflect.get(bindings, name);
   const text = setting(name, Error);
-  if (text === undefined || !manifest.jsonVars.includes(name)) return text;
-  // As a string, `False` would be truthy.
-  const json = /^\s*(true|false)\s*$/i.test(text) ? text.toLowerCase() : text;
-  try {
-    // Each read must return the same object.
-    return (bindings[name] = JSON.parse(json));
-  } catch {
-    // A flag or a secret has replaced the variable with plain text.
-    return text;
-  }
+  const type = manifest.varTypes[name];
+  if (text === undefined || type === undefined) return text;
+  // Each read must return the same object.
+  return (bindings[name] = parseVariable(name, type, text));
 }
 
 /** Omits the value that the build adds for the CLI. */

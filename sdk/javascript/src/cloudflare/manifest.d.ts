@@ -8,8 +8,8 @@ declare module "shardloom-cloudflare/manifest" {
     classes: string[];
     /** The class of each Durable Object binding. */
     namespaces: Record<string, string>;
-    /** The variables that are not strings. Their configuration values hold JSON. */
-    jsonVars: string[];
+    /** The type of each variable that is not a string. Its configuration value holds JSON. */
+    varTypes: Record<string, string>;
     assetsBinding: string | undefined;
     hasFallback: boolean;
     allowsMissing: boolean;

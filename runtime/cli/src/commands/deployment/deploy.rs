@@ -168,7 +168,7 @@ impl Deploy {
         let mut shard_function = self.shard_function.clone();
         let mut workloads = Vec::new();
         let (name, component, options) = if self.file.is_dir() {
-            let root = wrangler::project_directory(&self.file).context(NOT_DEPLOYED)?;
+            let root = wrangler::project_directory(&self.file, &flags).context(NOT_DEPLOYED)?;
             let mut listed = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
             let (directory, project) = listed.pop().context("there is no project")?;
             let name = self.name.clone().unwrap_or_else(|| project.name.clone());

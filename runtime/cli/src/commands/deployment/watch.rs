@@ -12,6 +12,7 @@ use super::deploy::format_result;
 use super::differences;
 use crate::client::{Client, ClientError};
 use crate::commands::develop::build::{BuildPolicy, assets, wrangler};
+use crate::deploy_options::DeployOptions;
 use crate::output;
 use crate::project::{PROJECT_FILE, Project, ProjectKind};
 use crate::source::{SourceFile, files};
@@ -99,7 +100,7 @@ impl ProjectWatcher {
     }
 
     fn build(&self) -> anyhow::Result<VecDeque<BuiltWorkload>> {
-        let root = wrangler::project_directory(&self.directory)?;
+        let root = wrangler::project_directory(&self.directory, &DeployOptions::default())?;
         let projects = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
         // Saving a single project always rebuilds it, because it may depend on files that are not tracked.
         let policy = if projects.len() == 1 { BuildPolicy::Always } else { BuildPolicy::UnlessCurrent };

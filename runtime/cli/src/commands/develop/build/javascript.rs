@@ -1,5 +1,6 @@
 //! Builds TypeScript and JavaScript projects: the SDK's script bundles the source and embeds it in QuickJS.
 
+use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -65,10 +66,10 @@ pub(super) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
 }
 
 /// Runs one of the SDK's scripts in a project that has its own `package.json`.
-pub(super) fn run_script(directory: &Path, script: &str, argument: &Path) -> anyhow::Result<()> {
+pub(super) fn run_script(directory: &Path, script: &str, arguments: &[&OsStr]) -> anyhow::Result<()> {
     let mut node = isolated_tool("node", &install(directory)?);
     let status =
-        node.arg(format!("{SCRIPTS}/{script}")).arg(argument).status().context("cannot start Node.js")?;
+        node.arg(format!("{SCRIPTS}/{script}")).args(arguments).status().context("cannot start Node.js")?;
     ensure!(status.success(), "see the error above");
     Ok(())
 }

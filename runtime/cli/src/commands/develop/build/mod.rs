@@ -21,6 +21,7 @@ use clap::Args;
 use serde_json::json;
 use shardloom_host::{Inspection, inspect};
 
+use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Language, Project, ProjectKind};
 use fingerprint::PendingBuild;
@@ -45,7 +46,7 @@ pub struct Build {
 
 impl Build {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let root = wrangler::project_directory(&self.directory)?;
+        let root = wrangler::project_directory(&self.directory, &DeployOptions::default())?;
         let project = Project::open(&root)?;
         for (directory, project) in project.clone().with_listed(&root)? {
             build(&directory, &project)?;

@@ -49,13 +49,15 @@ pub(crate) fn object_flags(flags: &DeployOptions) -> anyhow::Result<DeployOption
 }
 
 /// Returns the directory to build: the generated one for a Wrangler project, and otherwise `directory`.
-pub(crate) fn project_directory(directory: &Path) -> anyhow::Result<PathBuf> {
+/// Fails if a `--config` flag conflicts with the Wrangler file.
+pub(crate) fn project_directory(directory: &Path, flags: &DeployOptions) -> anyhow::Result<PathBuf> {
     if !is_project(directory) {
         return Ok(directory.to_owned());
     }
     let generated = directory.join(GENERATED_DIRECTORY);
     write_sdk(&generated)?;
-    javascript::run_script(&generated, "wrangler-project.js", &directory.canonicalize()?)
+    let (root, config) = (directory.canonicalize()?, serde_json::to_string(&flags.config)?);
+    javascript::run_script(&generated, "wrangler-project.js", &[root.as_ref(), config.as_ref()])
         .context("cannot translate the Wrangler project")?;
     Ok(generated)
 }
