@@ -140,11 +140,14 @@ fn advice(view: &View, name: &str, spec: &WorkloadSpec) -> &'static str {
 }
 
 /// Returns the key source of the workload's most recent HTTP component. A shard handler gets its keys from
-/// the caller, so deploying one does not change where those keys are.
+/// the caller, so deploying one does not change where those keys are. A gateway has no keys, so it does not
+/// count.
 fn last_key_from<'a>(view: &View, workload: &'a Workload) -> Option<&'a KeyFrom> {
     let last_erasure = view.erasures.last(&workload.name);
     let later_versions = workload.retained.iter().rev().filter(|version| version.deployed > last_erasure);
-    later_versions.filter_map(|version| version.spec.http.as_ref()).map(|http| &http.key_from).next()
+    later_versions
+        .filter(|version| !version.spec.is_gateway())
+        .find_map(|version| version.spec.placement().key_from)
 }
 
 /// Returns the placement of a workload's state, even if the workload is undeployed. Returns `None` if the
