@@ -31,7 +31,8 @@ pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyho
     check_node_builds(client, &bytes).with_context(|| display_path.to_string())?;
     let digest = Digest(Sha256::digest(&bytes).into());
     let is_webassembly = bytes.starts_with(b"\0asm");
-    let advice = if is_webassembly { "" } else { " (for source code, pass the directory of its project)" };
+    let advice =
+        if is_webassembly { "" } else { " (if it is source code, pass the directory of its project)" };
     upload_bytes(client, &digest, &bytes, query).with_context(|| format!("{display_path}{advice}"))?;
     Ok(digest)
 }

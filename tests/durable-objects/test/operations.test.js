@@ -104,6 +104,8 @@ describe("operating Durable Objects", () => {
     writeFileSync(join(checkout, "wrangler.toml"), readFileSync(join(deployment.project, "wrangler.toml"), "utf8").replaceAll("Store", "Shop"));
     writeFileSync(join(checkout, "worker.js"), "export class Shop {}\nexport default { fetch: () => new Response() };");
     await assert.rejects(cluster.command("deploy", checkout), /would lose the class Store/);
+    const component = join(checkout, `.shardloom/wrangler/objects/${WORKLOAD}.wasm`);
+    await assert.rejects(cluster.command("deploy", component, "--callers=token"), /would lose the class Store/);
     assert.deepEqual(await run("kept", ["get", "price"]), ["number 1.5"]);
   });
 
@@ -117,6 +119,7 @@ describe("operating Durable Objects", () => {
       appendFileSync(join(checkout, "worker.js"), "export const revision = 2;\n");
     };
     await Promise.all([save(), assert.rejects(cluster.command("deploy", checkout), /nothing was deployed: a source file changed/)]);
+    await assert.rejects(cluster.command("deploy", checkout, "--no-build"), /nothing was deployed: a source file changed/);
     assert.deepEqual(await run("kept", ["get", "price"]), ["number 1.5"]);
   });
 

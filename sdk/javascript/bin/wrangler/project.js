@@ -91,7 +91,7 @@ export function generateProject(root, output, flagConfig = {}) {
   for (const [key, type] of Object.entries(options.varTypes)) parseVariable(key, type, settings[key] ?? "");
   const names = [settings, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
   const repeated = names.find((name, index) => names.indexOf(name) !== index);
-  if (repeated !== undefined) throw config.error(repeated, "is the name of several variables or bindings");
+  if (repeated !== undefined) throw new Error(`${repeated} is the name of several variables or bindings: check the Wrangler file, shardloom.toml and --config`);
   /** @type {Omit<import("shardloom-cloudflare/manifest").Manifest, "directory">} */
   const manifest = {
     workload,

@@ -29,5 +29,5 @@ export function parseVariable(name, type, text) {
   const value = parse(text);
   const expected = EXPECTED[type];
   if (expected === undefined || jsonType(value) === type) return value;
-  throw new TypeError(`the value that overrides ${name} must be ${expected}, like vars.${name} in the Wrangler file`);
+  throw new TypeError(`the configuration value or secret that overrides ${name} must be ${expected}, like vars.${name} in the Wrangler file`);
 }

@@ -1,6 +1,8 @@
 //! Deploys through any node, and the rejection of invalid components.
 
+use std::io::Write;
 use std::path::PathBuf;
+use std::process::Stdio;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -96,6 +98,21 @@ fn content_identifies_a_component_whatever_its_name() {
                 let output = cluster.cli_output(&["deploy", &path.display().to_string(), "--name", "app"])?;
                 ensure!(output.status.success(), "a component in {name}: {output:?}");
             }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn component_can_come_from_a_pipe() {
+    with_cluster(ClusterOptions::new(1), |cluster| {
+        let mut deploy = cluster.cli_command(&["deploy", "/dev/stdin", "--name", "app"])?;
+        // The second deploy is compared with the first.
+        for guest in ["echo", "counter"] {
+            let mut child = deploy.stdin(Stdio::piped()).spawn()?;
+            child.stdin.take().unwrap().write_all(&std::fs::read(artefacts::guest(guest)?)?)?;
+            let output = child.wait_with_output()?;
+            ensure!(output.status.success(), "{guest}: {output:?}");
         }
         Ok(())
     });

@@ -41,18 +41,17 @@ pub(super) fn guard_application(
         let spec = workload.spec()?;
         guard.check_new_target(&workload.name, &last.name, &last_spec);
         guard.check_references(&workload.name, &spec, &last_spec);
-        guard.check_classes(&workload.name, &spec);
+    }
+    for workload in workloads {
+        guard.check_losses(&workload.name, &workload.spec()?);
     }
     if guard.risks.is_empty() { Ok(()) } else { require_consent(yes, &guard.risks.join("\n")) }
 }
 
 impl ApplicationGuard {
-    fn check_hosts(&mut self, gateway: &str, spec: &WorkloadSpec) -> anyhow::Result<()> {
+    fn check_hosts(&self, gateway: &str, spec: &WorkloadSpec) -> anyhow::Result<()> {
         for (name, old) in &self.deployed {
-            if name == gateway && old.is_gateway() {
-                let removed = old.hosts.difference(&spec.hosts);
-                self.risks.extend(removed.map(|host| format!("{gateway} would stop serving {host}.")));
-            } else if let Some(host) = old.hosts.intersection(&spec.hosts).find(|_| name != gateway) {
+            if let Some(host) = old.hosts.intersection(&spec.hosts).find(|_| name != gateway) {
                 bail!("the hostname {host} is in use by {name}, so nothing was deployed");
             }
         }
@@ -101,8 +100,18 @@ impl ApplicationGuard {
         }
     }
 
-    fn check_classes(&mut self, name: &str, spec: &WorkloadSpec) {
+    /// Detects the loss of a gateway, a hostname or a class that the deployed version has.
+    fn check_losses(&mut self, name: &str, spec: &WorkloadSpec) {
         let Some(old) = self.deployed.get(name) else { return };
+        if old.is_gateway() {
+            if !spec.is_gateway() {
+                self.risks.push(format!(
+                    "{name} would no longer be a gateway. Once it has state, it cannot be rolled back to one."
+                ));
+            }
+            let removed = old.hosts.difference(&spec.hosts);
+            self.risks.extend(removed.map(|host| format!("{name} would stop serving {host}.")));
+        }
         for lost in lost_classes(old, spec) {
             self.risks.push(format!(
                 "{name} would lose the class {lost}, whose objects are stored under that name. To rename a \

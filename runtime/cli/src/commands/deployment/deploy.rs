@@ -186,7 +186,7 @@ impl Deploy {
                     .push(BuiltWorkload::from_project(&directory, project, policy).context(NOT_DEPLOYED)?);
             }
             let component = project_component(&directory, &project, policy).context(NOT_DEPLOYED)?;
-            if wrangler::is_project(&self.file) && !self.no_build {
+            if wrangler::is_project(&self.file) {
                 wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;
             }
             shard_function = shard_function.or_else(|| project.shard_function_path(&directory));
@@ -206,8 +206,10 @@ impl Deploy {
 fn guard_access(client: &Client, workload: &BuiltWorkload, mode: PromptMode) -> anyhow::Result<()> {
     let BuiltWorkload { name, component, options, .. } = workload;
     let mut spec = workload.spec()?;
-    // The upload reports a file that cannot be read.
-    let Ok(component) = std::fs::read(component) else { return Ok(()) };
+    // The upload reports a file that cannot be read. Reading a pipe here would leave it empty.
+    let is_pipe = component.exists() && !component.is_file();
+    let content = if is_pipe { Ok(Vec::new()) } else { std::fs::read(component) };
+    let Ok(component) = content else { return Ok(()) };
     let current = match client.read_resource(&SHOW, name) {
         Err(ClientError::Rejected { problem, .. })
             if problem.is(Code::UnknownWorkload) || problem.is(Code::Forbidden) =>

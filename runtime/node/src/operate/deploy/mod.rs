@@ -166,6 +166,9 @@ pub async fn deploy(
     if view.fences.covers(name) {
         notes.push(format!("{name} is fenced, so its writes fail: see `shardloom status`"));
     }
+    for key in view.secrets.for_workload(name).by_name.keys().filter(|key| spec.config.contains_key(*key)) {
+        notes.push(format!("a secret of {name} overrides the configuration value {key}"));
+    }
     // Validation reports a missing component better. This is for one that has arrived since.
     component.map_err(|error| Problem::new(Code::DeployConflict, format!("{error}: deploy again")))?;
     if let (FunctionChoice::Inherited, Some(digest)) = (function, spec.shard_function) {
@@ -304,7 +307,7 @@ fn check_spec(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
     if !is_valid_name(name) {
         return bad_request(format!(
             "invalid workload name {name:?}: use up to {NAME_BYTES_MAX} letters, digits, `-`, `_` and `.`, \
-             and do not start with `.`"
+             and do not start with `.`. To choose a name, pass --name"
         ));
     }
     if spec.grants.len() > GRANTS_MAX {

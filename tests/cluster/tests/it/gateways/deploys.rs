@@ -78,6 +78,8 @@ fn wrong_names_need_consent() {
         let gateway = "--key-from=none";
         for (guest, name, flags, risk) in [
             ("gateway", "site", &[gateway, "--host=stie.example"][..], "stop serving site.example"),
+            ("web-kv", "site", &["--key-from=path:1"], "stop serving site.example"),
+            ("counter", "site", &[], "no longer be a gateway"),
             ("gateway", "copy", &[gateway, "--host=site.example", "--yes"], "so nothing was deployed"),
             ("gateway", "copy", &[gateway, "--config=ROOMS=live"], "live, which belongs to site"),
             ("live", "counter", &["--callers=token"], "code of live would replace that of counter"),
@@ -90,6 +92,44 @@ fn wrong_names_need_consent() {
         for flag in ["--yes", "--timeout=5s"] {
             cluster.deploy("gateway", "copy", &[gateway, "--config=ROOMS=live", flag])?;
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn any_change_of_kind_can_be_rolled_back_without_state() {
+    const KINDS: [(&str, &[&str]); 3] =
+        [("gateway", &["--key-from=none"]), ("web-kv", &["--key-from=path:1"]), ("counter", &[])];
+    with_gateway(1, &[], |cluster| {
+        // Each digit in base 3 selects the kind of one version.
+        for number in 0..27 {
+            let name = format!("w{number}");
+            for (step, digit) in [number / 9, number / 3 % 3, number % 3].into_iter().enumerate() {
+                let (guest, flags) = KINDS[digit];
+                cluster.deploy(
+                    guest,
+                    &name,
+                    &[flags, &["--yes", &format!("--config=step={step}")]].concat(),
+                )?;
+            }
+            for version in [2, 1] {
+                cluster.cli(&["rollback", &name])?;
+                assert!(versions(cluster)?.contains(&format!("{name} {version}")));
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn former_gateway_with_state_accepts_new_versions() {
+    with_gateway(1, &[], |cluster| {
+        let add = || cluster.request(0, "POST", "/v1/call/site/a?method=add").body("5").send();
+        cluster.deploy("counter", "site", &["--yes"])?;
+        assert_eq!(add()?.text(), "5");
+        assert_fails(cluster.cli(&["rollback", "site"]), "state unreachable");
+        cluster.deploy("counter", "site", &["--timeout=5s"])?;
+        assert_eq!(add()?.text(), "10");
         Ok(())
     });
 }
@@ -122,6 +162,17 @@ fn commands_for_one_workload_name_the_others() {
             (&["deploy", &gateway, "--name=site", "--key-from=none"][..], "can no longer call live"),
             (&["rollback", "site"], "were not changed: live"),
             (&["secrets", "set", "site", "a", "--file", &secret], "were not changed: live"),
+            (
+                &[
+                    "deploy",
+                    &gateway,
+                    "--name=site",
+                    "--key-from=none",
+                    "--grant=invoke:live",
+                    "--config=a=1",
+                ],
+                "overrides the configuration value a",
+            ),
             (&["secrets", "set", "stie", "a", "--file", &secret], "stie is not deployed"),
             (&["restore", &backup, "--workload=site", "--yes"], "objects of live, add --workload live"),
             (&["undeploy", "live"], "live is in use by site"),

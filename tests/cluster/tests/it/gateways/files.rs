@@ -20,7 +20,7 @@ fn deploy(cluster: &Cluster, section: &[u8], key_from: &str) -> Result<String> {
         &file,
         postcard::to_extend(&(0u8, section), std::fs::read(artefacts::guest("gateway")?)?)?,
     )?;
-    cluster.deploy_file(&file, "site", &["--key-from", key_from])
+    cluster.deploy_file(&file, "site", &["--key-from", key_from, "--yes"])
 }
 
 #[test]

@@ -62,14 +62,15 @@ pub(crate) fn project_directory(directory: &Path, flags: &DeployOptions) -> anyh
     Ok(generated)
 }
 
-/// Fails if the source has changed since the objects were built. The Worker is built after them, from the
-/// same files.
+/// Fails if the source has changed since the Worker or its objects were built. Both components and their
+/// deploy options derive from the same files.
 pub(crate) fn ensure_one_revision(generated: &Path) -> anyhow::Result<()> {
-    for path in Project::open(generated)?.gateway.workloads {
-        let directory = generated.join(path);
+    let listed = Project::open(generated)?.gateway.workloads.into_iter().map(|path| generated.join(path));
+    for directory in listed.chain([generated.to_owned()]) {
         ensure!(
             BuildStatus::check(&directory, &Project::open(&directory)?)? != BuildStatus::OutOfDate,
-            "a source file changed during the build, so the Worker may not match its objects; repeat the command"
+            "a source file changed during or after the build, so the Worker, its objects and the Wrangler file \
+             may not match; build again"
         );
     }
     Ok(())
