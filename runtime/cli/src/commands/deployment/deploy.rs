@@ -178,6 +178,9 @@ impl Deploy {
                  {COPY_ADVICE}",
                 project.name
             );
+            if wrangler::is_project(&self.file) && self.no_build {
+                wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;
+            }
             for (directory, mut project) in listed {
                 if wrangler::is_project(&self.file) {
                     project.deploy = project.deploy.merge(wrangler::object_flags(&flags)?)?;
@@ -186,7 +189,7 @@ impl Deploy {
                     .push(BuiltWorkload::from_project(&directory, project, policy).context(NOT_DEPLOYED)?);
             }
             let component = project_component(&directory, &project, policy).context(NOT_DEPLOYED)?;
-            if wrangler::is_project(&self.file) {
+            if wrangler::is_project(&self.file) && !self.no_build {
                 wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;
             }
             shard_function = shard_function.or_else(|| project.shard_function_path(&directory));

@@ -37,7 +37,8 @@ pub(crate) async fn warnings(server: &NodeServer, current: &Workload, next: &Wor
         (timers + messages > 0 || !is_complete).then(|| format!(
             "warning: {bound}{timers} timer(s) and {messages} message(s) of {name} wait for {method:?}, which this \
                  version does not declare. Without that method they become dead letters, and later messages overtake \
-                 them. To hold them until it is back, run `shardloom pause {name}`"
+                 them. To hold them until it is back, run `shardloom pause {name}`. A rollback does not retry \
+                 dead letters: list them with `shardloom timers {name}` and `shardloom messages {name}`"
         ))
     };
     timers.into_iter().zip(messages.into_values()).filter_map(describe).collect()

@@ -124,7 +124,11 @@ async fn check_no_state(
 fn advice(view: &View, name: &str, spec: &WorkloadSpec) -> &'static str {
     let current = current_placement(view, name);
     let has_shard_scope = current.is_some_and(|current| current.state_scope == StateScope::Shard);
-    if has_shard_scope && spec.state_scope == StateScope::Object {
+    if spec.is_gateway() {
+        "Check the workload's name. If a mistaken deploy wrote that state, delete it with `shardloom undeploy \
+         NAME --delete-state`, set the workload's secrets again, and deploy the gateway. Other workloads keep \
+         their state"
+    } else if has_shard_scope && spec.state_scope == StateScope::Object {
         "To convert its state to object scope, see `shardloom to-objects --help`"
     } else if has_shard_scope && current.is_some_and(|current| current.shard_function != spec.shard_function)
     {

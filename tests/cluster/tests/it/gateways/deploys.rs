@@ -122,14 +122,19 @@ fn any_change_of_kind_can_be_rolled_back_without_state() {
 }
 
 #[test]
-fn former_gateway_with_state_accepts_new_versions() {
+fn former_gateway_with_state_can_be_updated_or_restored() {
     with_gateway(1, &[], |cluster| {
-        let add = || cluster.request(0, "POST", "/v1/call/site/a?method=add").body("5").send();
+        assert_eq!(add(cluster, 0, "a").send()?.text(), "1");
+        let write = || cluster.request(0, "POST", "/v1/call/site/a?method=add").body("5").send();
         cluster.deploy("counter", "site", &["--yes"])?;
-        assert_eq!(add()?.text(), "5");
-        assert_fails(cluster.cli(&["rollback", "site"]), "state unreachable");
+        assert_eq!(write()?.text(), "5");
+        assert_fails(cluster.cli(&["rollback", "site"]), "--delete-state");
         cluster.deploy("counter", "site", &["--timeout=5s"])?;
-        assert_eq!(add()?.text(), "10");
+        assert_eq!(write()?.text(), "10");
+
+        cluster.cli(&["undeploy", "site", "--delete-state"])?;
+        deploy_gateway(cluster, &[])?;
+        assert_eq!(add(cluster, 0, "a").send()?.text(), "2");
         Ok(())
     });
 }

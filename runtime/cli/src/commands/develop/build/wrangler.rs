@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, bail, ensure};
 use shardloom_api::text::decode;
 
 use super::fingerprint::BuildStatus;
@@ -62,16 +62,17 @@ pub(crate) fn project_directory(directory: &Path, flags: &DeployOptions) -> anyh
     Ok(generated)
 }
 
-/// Fails if the source has changed since the Worker or its objects were built. Both components and their
+/// Fails unless the Worker and its objects are built from the current source. Both components and their
 /// deploy options derive from the same files.
 pub(crate) fn ensure_one_revision(generated: &Path) -> anyhow::Result<()> {
     let listed = Project::open(generated)?.gateway.workloads.into_iter().map(|path| generated.join(path));
     for directory in listed.chain([generated.to_owned()]) {
-        ensure!(
-            BuildStatus::check(&directory, &Project::open(&directory)?)? != BuildStatus::OutOfDate,
-            "a source file changed during or after the build, so the Worker, its objects and the Wrangler file \
-             may not match; build again"
-        );
+        let problem = match BuildStatus::check(&directory, &Project::open(&directory)?)? {
+            BuildStatus::Current | BuildStatus::External(_) => continue,
+            BuildStatus::Missing => "the project has not been built",
+            BuildStatus::OutOfDate => "a source file changed since the build started, or the build failed",
+        };
+        bail!("{problem}; run `shardloom build` in the directory of the Wrangler file");
     }
     Ok(())
 }
