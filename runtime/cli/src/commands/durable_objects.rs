@@ -18,6 +18,10 @@ pub(super) fn lost_classes<'a>(old: &'a WorkloadSpec, new: &WorkloadSpec) -> imp
     classes(old).filter(|class| classes(new).all(|other| other != *class))
 }
 
+pub(super) fn has_classes(spec: &WorkloadSpec) -> bool {
+    classes(spec).next().is_some()
+}
+
 /// Fails if `workload` runs Durable Objects, and `key` has a name in place of an ID. The Worker could never
 /// reach data under that key.
 pub(super) fn check_key(client: &Client, workload: &str, key: &str) -> anyhow::Result<()> {

@@ -4,10 +4,11 @@ use clap::Args;
 use indicatif::HumanBytes;
 use shardloom_api::Code;
 use shardloom_api::workloads::{STATE, State, UNDEPLOY, UndeployQuery};
-use shardloom_api::{messages, timers};
+use shardloom_api::{messages, secrets, timers};
 
-use super::gateway_links::GatewayLinks;
+use super::gateway_links::{GatewayLinks, list_workloads};
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::commands::durable_objects::has_classes;
 use crate::global::Global;
 use crate::operation_client;
 use crate::prompt::{PromptMode, require_consent};
@@ -46,7 +47,10 @@ impl Undeploy {
             list => list?.and_then(|list| list.index),
         };
         let mode = PromptMode::detect(self.yes);
-        let links = GatewayLinks::read(&client, &self.name);
+        let deployed = list_workloads(&client);
+        let links = GatewayLinks::find(&deployed, &self.name);
+        let has_durable_objects =
+            deployed.iter().any(|other| other.name == self.name && has_classes(&other.spec));
         if !links.gateways.is_empty() {
             let warning = format!(
                 "{} is in use by {}, whose calls to it will fail.",
@@ -57,6 +61,8 @@ impl Undeploy {
                 true => require_consent(self.yes, &warning)?,
                 false => mode.guard(&warning)?,
             }
+        } else if self.delete_state && has_durable_objects {
+            require_consent(self.yes, &format!("{} holds the Durable Objects of a Worker.", self.name))?;
         }
         if self.delete_state {
             // A script does not wait for every shard to be counted.
@@ -66,9 +72,12 @@ impl Undeploy {
                 ALL_STATE.to_owned()
             };
             mode.guard(&format!(
-"This undeploys {} and permanently deletes {state}. Its secrets are deleted too, and so are the \
-                 messages that it has yet to deliver, such as those to a fenced workload. A deploy or rollback \
-                 cannot recover the data.", self.name))?;
+                "This undeploys {} and permanently deletes {state}. Its secrets{} are deleted too, and so are \
+                 the messages that it has yet to deliver, such as those to a fenced workload. A deploy or \
+                 rollback cannot recover the data.",
+                self.name,
+                self.describe_secrets(&client)
+            ))?;
         } else if links.is_gateway {
             mode.guard(&format!(
                 "This discards all versions of the gateway {}, with their files. A rollback cannot recover them.",
@@ -98,6 +107,14 @@ impl Undeploy {
             Err(error) => return Err(error.into()),
         };
         Ok(state_summary + &self.describe_pending_calls(client))
+    }
+
+    /// Returns the names of the secrets in parentheses, or nothing if none can be listed.
+    fn describe_secrets(&self, client: &Client) -> String {
+        let response = client.request(&secrets::LIST, &self.name, &(), &(), SHORT_TIMEOUT);
+        let secrets = response.map(|list| list.value).unwrap_or_default();
+        let names = Vec::from_iter(secrets.into_iter().map(|secret| secret.name));
+        if names.is_empty() { String::new() } else { format!(" ({})", names.join(", ")) }
     }
 
     /// Describes the messages and timers that would be deleted with the state. Omits any that cannot be

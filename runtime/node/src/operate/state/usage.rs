@@ -121,14 +121,17 @@ async fn check_no_state(
 }
 
 /// Explains how to proceed when state prevents a change of placement.
-fn advice(view: &View, name: &str, spec: &WorkloadSpec) -> &'static str {
+fn advice(view: &View, name: &str, spec: &WorkloadSpec) -> String {
+    if spec.is_gateway() {
+        return format!(
+            "Check that {name} is the gateway's name. If so, and a mistaken deploy wrote that state, delete it \
+             with `shardloom undeploy {name} --delete-state`, set the secrets of {name} again, and deploy the \
+             gateway. Other workloads keep their state"
+        );
+    }
     let current = current_placement(view, name);
     let has_shard_scope = current.is_some_and(|current| current.state_scope == StateScope::Shard);
-    if spec.is_gateway() {
-        "Check the workload's name. If a mistaken deploy wrote that state, delete it with `shardloom undeploy \
-         NAME --delete-state`, set the workload's secrets again, and deploy the gateway. Other workloads keep \
-         their state"
-    } else if has_shard_scope && spec.state_scope == StateScope::Object {
+    let advice = if has_shard_scope && spec.state_scope == StateScope::Object {
         "To convert its state to object scope, see `shardloom to-objects --help`"
     } else if has_shard_scope && current.is_some_and(|current| current.shard_function != spec.shard_function)
     {
@@ -140,7 +143,8 @@ fn advice(view: &View, name: &str, spec: &WorkloadSpec) -> &'static str {
          shard function to keep the current one"
     } else {
         "Keep the previous setting, or deploy under another name"
-    }
+    };
+    advice.to_owned()
 }
 
 /// Returns the key source of the workload's most recent HTTP component. A shard handler gets its keys from

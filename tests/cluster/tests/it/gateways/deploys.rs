@@ -88,6 +88,11 @@ fn wrong_names_need_consent() {
         }
         assert_eq!(versions(cluster)?, before);
 
+        // Durable Objects are guarded even while their Worker is not deployed.
+        cluster.deploy("counter", "objects", &["--config=SHARDLOOM_CLASSES=Room"])?;
+        assert_fails(cluster.cli(&["undeploy", "objects", "--delete-state"]), "holds the Durable Objects");
+        cluster.cli(&["undeploy", "objects", "--delete-state", "--yes"])?;
+
         // The consent lasts for later deploys.
         for flag in ["--yes", "--timeout=5s"] {
             cluster.deploy("gateway", "copy", &[gateway, "--config=ROOMS=live", flag])?;
@@ -128,7 +133,7 @@ fn former_gateway_with_state_can_be_updated_or_restored() {
         let write = || cluster.request(0, "POST", "/v1/call/site/a?method=add").body("5").send();
         cluster.deploy("counter", "site", &["--yes"])?;
         assert_eq!(write()?.text(), "5");
-        assert_fails(cluster.cli(&["rollback", "site"]), "--delete-state");
+        assert_fails(cluster.cli(&["rollback", "site"]), "undeploy site --delete-state");
         cluster.deploy("counter", "site", &["--timeout=5s"])?;
         assert_eq!(write()?.text(), "10");
 
@@ -182,6 +187,7 @@ fn commands_for_one_workload_name_the_others() {
             (&["restore", &backup, "--workload=site", "--yes"], "objects of live, add --workload live"),
             (&["undeploy", "live"], "live is in use by site"),
             (&["undeploy", "site"], "discards all versions"),
+            (&["undeploy", "site", "--delete-state"], "Its secrets (a) are deleted"),
         ] {
             let output = cluster.cli_output(command)?;
             assert!(
