@@ -46,7 +46,9 @@ pub(super) fn guard_application(
         guard.check_losses(&workload.name, &workload.spec()?);
     }
     if !guard.risks.is_empty() && !last_spec.is_gateway() {
-        guard.risks.push("To update an application, deploy its directory instead of one file.".to_owned());
+        guard
+            .risks
+            .insert(0, "To update an application, deploy its directory instead of one file.".to_owned());
     }
     if guard.risks.is_empty() { Ok(()) } else { require_consent(yes, &guard.risks.join("\n")) }
 }

@@ -58,11 +58,11 @@ impl Undeploy {
                 links.gateways.join(", ")
             );
             match self.delete_state {
-                true => require_consent(self.yes, &warning)?,
+                true => self.require_consent_to_delete(&warning)?,
                 false => mode.guard(&warning)?,
             }
         } else if self.delete_state && has_durable_objects {
-            require_consent(self.yes, &format!("{} holds the Durable Objects of a Worker.", self.name))?;
+            self.require_consent_to_delete(&format!("{} holds the Durable Objects of a Worker.", self.name))?;
         }
         if self.delete_state {
             // A script does not wait for every shard to be counted.
@@ -93,6 +93,10 @@ impl Undeploy {
         })?;
         links.note_unchanged_targets();
         Ok(())
+    }
+
+    fn require_consent_to_delete(&self, reason: &str) -> anyhow::Result<()> {
+        require_consent(self.yes, &format!("{reason} Its state and secrets would be permanently deleted."))
     }
 
     /// Describes what would be permanently deleted.

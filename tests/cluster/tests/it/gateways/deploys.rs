@@ -157,7 +157,9 @@ fn commands_for_one_workload_name_the_others() {
             assert_fails(cluster.cli(command), "the workloads that it calls: live");
         }
         assert_fails(cluster.deploy("live", "live", &["--state-scope=object"]), "bypass the gateway site");
-        assert_fails(cluster.cli(&["undeploy", "live", "--delete-state"]), "pass --yes");
+        for text in ["permanently deleted", "pass --yes"] {
+            assert_fails(cluster.cli(&["undeploy", "live", "--delete-state"]), text);
+        }
         cluster.deploy("gateway", "other", &["--key-from=none", "--grant=invoke:counter"])?;
         deploy_gateway(cluster, &["--grant=invoke:old"])?;
         for risk in ["counter is in use by other", "counter replaces old"] {
