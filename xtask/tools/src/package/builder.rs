@@ -68,11 +68,11 @@ impl BinaryBuilder {
         Ok(self.binary(target))
     }
 
-    /// Builds a binary with a fresh profile, and returns its path. The binary must be able to run on this
-    /// machine.
-    pub(crate) fn build_with_profile(&self) -> Result<PathBuf> {
+    /// Builds an instrumented binary, trains it, and returns the path of its profile. The binary must be able
+    /// to run on this machine.
+    pub(crate) fn train(&self) -> Result<PathBuf> {
         let merger = self.find_profdata()?;
-        let counts = self.directory.join("training");
+        let counts = self.training_directory();
         // With an explicit target, the flags of a profile do not apply to build scripts.
         let target = Some(self.target.as_str());
         self.cargo(target, Some(("generate", &counts)))?.env("SHARDLOOM_TRAINING", "1").run()?;
@@ -81,15 +81,17 @@ impl BinaryBuilder {
         }
         training::run(&self.binary(target))
             .context("the training has failed; --no-training builds without it")?;
-        let merged_profile = self.directory.join("training.profdata");
-        step::program(
-            merger,
-            ["merge".as_ref(), "-o".as_ref(), merged_profile.as_os_str(), counts.as_os_str()],
-        )
-        .run()?;
-        // Cargo tracks a profile by its file name, not its contents.
-        let profile = counts.join(digest(&fs::read(&merged_profile)?)).with_extension("profdata");
-        fs::rename(&merged_profile, &profile).with_context(|| profile.display().to_string())?;
+        let profile = self.directory.join("training.profdata");
+        step::program(merger, ["merge".as_ref(), "-o".as_ref(), profile.as_os_str(), counts.as_os_str()])
+            .run()?;
+        Ok(profile)
+    }
+
+    /// Builds a binary with a profile from [`Self::train`], and returns its path. An interrupted build
+    /// continues if it is repeated with the same profile.
+    pub(crate) fn build_with_profile(&self, profile: &Path) -> Result<PathBuf> {
+        let profile = name_by_digest(profile, &self.training_directory())?;
+        let target = Some(self.target.as_str());
         self.cargo(target, Some(("use", &profile)))?.run()?;
         Ok(self.binary(target))
     }
@@ -135,12 +137,57 @@ impl BinaryBuilder {
             .env("CARGO_PROFILE_RELEASE_DEBUG", "false")
     }
 
+    /// Returns the directory for the files of one training, which the next training clears.
+    fn training_directory(&self) -> PathBuf {
+        self.directory.join("training")
+    }
+
     fn binary(&self, target: Option<&str>) -> PathBuf {
         self.directory.join(target.unwrap_or_default()).join("release/shardloom")
     }
 }
 
+/// Copies a profile into `directory` under the name of its digest, and returns the copy's path. Cargo tracks
+/// a profile by its path and modification time, not its contents, so an existing copy is left untouched.
+fn name_by_digest(profile: &Path, directory: &Path) -> Result<PathBuf> {
+    let bytes = fs::read(profile).with_context(|| profile.display().to_string())?;
+    let copy = directory.join(digest(&bytes)).with_extension("profdata");
+    if fs::read(&copy).ok().as_ref() != Some(&bytes) {
+        fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
+        fs::write(&copy, bytes).with_context(|| copy.display().to_string())?;
+    }
+    Ok(copy)
+}
+
 /// Returns the directory of a target's standard library, which exists only if the target is installed.
 fn target_libdir(target: &str) -> Result<PathBuf> {
     Ok(output(Command::new("rustc").args(["--print", "target-libdir", "--target", target]))?.into())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::SystemTime;
+
+    use super::*;
+
+    #[test]
+    fn profile_copy_changes_only_with_its_contents() {
+        let root = tempfile::tempdir().unwrap();
+        let copy_of = |contents: &str| {
+            let profile = root.path().join("merged");
+            fs::write(&profile, contents).unwrap();
+            let copy = name_by_digest(&profile, &root.path().join("training")).unwrap();
+            assert_eq!(fs::read_to_string(&copy).unwrap(), contents);
+            copy
+        };
+        let copy = copy_of("first");
+        fs::File::open(&copy).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        assert_eq!(copy_of("first"), copy);
+        assert_eq!(copy.metadata().unwrap().modified().unwrap(), SystemTime::UNIX_EPOCH);
+        assert_ne!(copy_of("second"), copy);
+
+        // An interrupted run can leave a partial copy.
+        fs::write(&copy, "fir").unwrap();
+        assert_eq!(copy_of("first"), copy);
+    }
 }

@@ -125,7 +125,7 @@ impl Package {
         let binary = if self.no_training || architecture != native {
             builder.build_plain()
         } else {
-            builder.build_with_profile()
+            builder.build_with_profile(&builder.train()?)
         }?;
         println!("{}", binary.display());
         Ok(binary)

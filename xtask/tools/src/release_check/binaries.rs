@@ -22,27 +22,29 @@ pub(super) struct Binaries<'a> {
 }
 
 impl Binaries<'_> {
-    /// Returns a build of the sources under test.
+    /// Returns a file that is built from the sources under test, and stored with their results.
     fn current(&self, name: &str, build: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
-        build_once(&self.progress.directory().join(name), || {
-            let binary = build()?;
+        build_once(self.progress.directory().join(name), || {
+            let file = build()?;
             self.progress.ensure_unchanged()?;
-            Ok(binary)
+            Ok(file)
         })
     }
 
     /// Returns a dynamically linked build. Some faults preload a library, which a static build ignores.
     pub(super) fn dynamic(&self) -> Result<PathBuf> {
-        self.current("dynamic", || BinaryBuilder::native()?.build_dynamic())
+        self.current("dynamic/shardloom", || BinaryBuilder::native()?.build_dynamic())
     }
 
     /// Returns the static build for the packages. It is trained if the machine has the tool for that.
     pub(super) fn packaged(&self) -> Result<PathBuf> {
         let builder = BinaryBuilder::native()?;
         if builder.find_profdata().is_ok() {
-            self.current("trained", || builder.build_with_profile())
+            // Each training gives another profile, which would restart an interrupted optimised build.
+            let profile = self.current("training.profdata", || builder.train())?;
+            self.current("trained/shardloom", || builder.build_with_profile(&profile))
         } else {
-            self.current("static", || builder.build_plain())
+            self.current("static/shardloom", || builder.build_plain())
         }
     }
 
@@ -59,7 +61,7 @@ impl Binaries<'_> {
             return Ok(fs::canonicalize(path)?);
         }
         let directory = repository().join("target/releases").join(PREVIOUS_COMMIT);
-        build_once(&directory, || {
+        build_once(directory.join("shardloom"), || {
             let source = directory.join("source");
             fs::create_dir_all(&source)?;
             let archive = format!("--output={}", directory.join("source.tar").display());
@@ -87,14 +89,13 @@ pub(super) fn check_previous(binary: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Returns the binary in `directory`. If there is none, copies it there atomically from a build.
-fn build_once(directory: &Path, build: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
-    let binary = directory.join("shardloom");
-    if !binary.exists() {
-        fs::create_dir_all(directory)?;
-        let part = binary.with_extension("part");
+/// Returns `path`. If that file does not exist, copies it there atomically from a build.
+fn build_once(path: PathBuf, build: impl FnOnce() -> Result<PathBuf>) -> Result<PathBuf> {
+    if !path.exists() {
+        fs::create_dir_all(path.parent().context("the path has no directory")?)?;
+        let part = path.with_extension("part");
         fs::copy(build()?, &part)?;
-        fs::rename(part, &binary)?;
+        fs::rename(part, &path)?;
     }
-    Ok(binary)
+    Ok(path)
 }
