@@ -25,10 +25,8 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinError, JoinSet};
 use tokio_util::sync::CancellationToken;
 
-use super::dev_home::DevHome;
+use super::dev_home::{DevHome, NODES_MAX};
 
-/// The maximum number of nodes. Each needs its own ports, sockets and logs.
-const NODES_MAX: u16 = 64;
 /// How long the cluster may take to become ready.
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval while waiting.
@@ -38,7 +36,7 @@ const LOCAL_ORIGINS: [&str; 3] = ["http://localhost:*", "http://127.0.0.1:*", "h
 
 /// Run a local development cluster.
 ///
-/// All nodes run in this process and listen on loopback. Press Ctrl-C to stop them.
+/// All nodes run in this process and listen on loopback. Press Ctrl-C or close the terminal to stop them.
 ///
 /// Node 1 serves clients on the HTTP port. It uses the next two port numbers for UDP traffic between nodes.
 /// Each additional node adds 10 to the previous node's port numbers. If the HTTP port is not 7080, set
@@ -53,17 +51,19 @@ pub(super) struct Dev {
     /// Store the cluster's data in this directory instead of a temporary one.
     #[arg(long, value_name = "DIR")]
     data: Option<PathBuf>,
-    /// Number of nodes.
-    #[arg(long, value_name = "N", default_value_t = 3, value_parser = clap::value_parser!(u16).range(1..=NODES_MAX.into()))]
-    nodes: u16,
+    /// Number of nodes. Defaults to the nodes of the cluster in `--data`, or 3.
+    ///
+    /// A higher number adds nodes to that cluster, and a lower one leaves its last nodes stopped.
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=NODES_MAX.into()))]
+    nodes: Option<u16>,
     /// HTTP port of the first node. Defaults to the port saved in `--data`, or 7080.
     ///
     /// Choose a different port to run a second cluster on the same machine.
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(1..))]
     http_port: Option<u16>,
-    /// Number of shards in a new cluster.
-    #[arg(long, value_name = "N", default_value_t = 1024)]
-    shards: u32,
+    /// Number of shards in a new cluster. Defaults to 1024.
+    #[arg(long, value_name = "N")]
+    shards: Option<u32>,
     /// Accept plain HTTP on all interfaces. IP must be `0.0.0.0`, or `::` to include IPv6.
     ///
     /// Use this to run in a container or to connect from another device.
@@ -104,9 +104,16 @@ impl Dev {
         let watch = self.watch.clone().map(ProjectWatcher::new).transpose()?;
         let home = DevHome::open(data, self.http_port, self.nodes)?;
         let mut cluster = DevCluster::new(&home)?;
-        let has_saved_token = home.token_file().exists();
+        let has_saved_token = home.has_cluster();
+        self.report_changes(&home);
         let started = self.start(&home, &mut cluster);
         let result = started.and_then(|(status, client)| {
+            let shards = status.shards.total;
+            if self.shards.is_some_and(|requested| requested != shards) {
+                output::print_stderr(format!(
+                    "warning: --shards is ignored, because the existing cluster has {shards} shards"
+                ));
+            }
             // Print only a token that this run generated. A saved one may be the user's own secret.
             let new_token = read_token(&home.token_file()).filter(|_| !has_saved_token);
             let summary =
@@ -118,22 +125,43 @@ impl Dev {
         cluster.stop().and(result)
     }
 
+    /// Reports how this start differs from a plain restart of the cluster in `--data`.
+    fn report_changes(&self, home: &DevHome<'_>) {
+        let Some(data) = self.data.as_deref().map(Path::display) else { return };
+        if !home.has_cluster() {
+            output::print_stderr(format!("creating a new cluster in {data}"));
+            return;
+        }
+        for index in (2..=home.nodes).filter(|index| !home.has_data(*index)) {
+            output::print_stderr(format!("adding node-{index} to the cluster in {data}"));
+        }
+        let omitted: Vec<String> =
+            home.omitted_members().iter().map(|index| format!("node-{index}")).collect();
+        if !omitted.is_empty() {
+            output::print_stderr(format!(
+                "warning: --nodes {} leaves {} stopped, so the cluster may not become ready: omit --nodes to \
+                 start all nodes",
+                home.nodes,
+                omitted.join(", ")
+            ));
+        }
+    }
+
     fn start(&self, home: &DevHome<'_>, cluster: &mut DevCluster<'_>) -> anyhow::Result<(Status, Client)> {
         let wait = progress::spinner("starting nodes");
         let token_file = home.token_file();
         let (removed_nodes, remaining): (Vec<u16>, Vec<u16>) =
-            (1..=self.nodes).partition(|index| home.is_removed(*index));
+            (1..=home.nodes).partition(|index| home.is_removed(*index));
         for index in removed_nodes {
             let advice = home.removal_advice(index);
             output::print_stderr(format!(
                 "skipping node-{index}, which was removed from the cluster; {advice}"
             ));
         }
-        let is_existing = token_file.exists();
+        let is_existing = home.has_cluster();
         // Existing nodes find their cluster on their own, and it may need them in order to start. The first
         // node bootstraps it.
-        let starts_first =
-            |index: u16| index == 1 || (is_existing && home.directory(index).join("gossip.db").exists());
+        let starts_first = |index: u16| index == 1 || (is_existing && home.has_data(index));
         let (old_nodes, new_nodes): (Vec<u16>, Vec<u16>) =
             remaining.into_iter().partition(|index| starts_first(*index));
         if old_nodes.is_empty() {
@@ -143,42 +171,61 @@ impl Dev {
             );
         }
         for index in old_nodes.iter().copied() {
-            let bootstrap = Bootstrap { shards: self.shards, ..Bootstrap::default() };
+            let defaults = Bootstrap::default();
+            let bootstrap = Bootstrap { shards: self.shards.unwrap_or(defaults.shards), ..defaults };
             let config = NodeConfig { bootstrap: (index == 1).then_some(bootstrap), ..home.config(index) };
             cluster.start(index, self.with_client_access(config));
         }
 
-        let token = cluster.wait("the first node's admin token", |_| read_token(&token_file))?;
+        let token = cluster.wait("the first node's admin token", |_| Ok(read_token(&token_file)))?;
         let token = token.as_str();
         let server = |index: &u16| format!("http://{}", home.config(*index).http_address());
         let open = |servers: &[String]| Client::open(servers, Some(token.to_owned()), None);
         let client = open(&old_nodes.iter().map(server).collect::<Vec<_>>())?;
         let is_ready = |client: &Client| client.passes_check(&READYZ);
-        if !new_nodes.is_empty() {
-            cluster.wait("a node to become ready", |_| is_ready(&client).then_some(()))?;
-        }
         let node_clients = old_nodes.iter().chain(&new_nodes).map(|index| open(&[server(index)]));
         let node_clients = node_clients.collect::<Result<Vec<_>, _>>()?;
-        for index in new_nodes {
-            let join_token =
-                client.request(&JOIN_TOKEN, "", &(), &NewJoinToken::default(), SHORT_TIMEOUT)?.value.token;
-            let addresses = old_nodes.iter().map(|index| home.config(*index).peer_address()).collect();
-            let join = Join { addresses, token: join_token };
-            cluster
-                .start(index, self.with_client_access(NodeConfig { join: Some(join), ..home.config(index) }));
-        }
-        let status = cluster.wait("all nodes and shards to become ready", |running| {
+        cluster.unjoined.extend(new_nodes);
+        let status = cluster.wait("all nodes and shards to become ready", |cluster| {
+            if !cluster.unjoined.is_empty() {
+                if is_ready(&client) {
+                    self.join_nodes(cluster, &client, &old_nodes)?;
+                }
+                return Ok(None);
+            }
+            let running = cluster.nodes.len();
             // Check each node directly, because a member counts as live shortly before it participates.
             // The other nodes learn of its lease shortly afterwards, and until then a deploy would skip it.
             let is_complete = |node: &&Client| is_ready(node) && count_reachable(node) >= running;
             let ready = node_clients.iter().filter(is_complete).count();
-            let status = client.read(&STATUS).ok()?.value;
-            (ready >= running && status.shards.all_served()).then_some(status)
+            let status = client.read(&STATUS).ok().map(|response| response.value);
+            Ok(status.filter(|status| ready >= running && status.shards.all_served()))
         })?;
         wait.finish_and_clear();
         let servers: Vec<String> = status.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         Credentials::for_current_user()?.save(&status.cluster_id, &servers, token)?;
         Ok((status, client))
+    }
+
+    /// Starts each unjoined node with a join token and the addresses of the other `old_nodes`.
+    fn join_nodes(
+        &self,
+        cluster: &mut DevCluster<'_>,
+        client: &Client,
+        old_nodes: &[u16],
+    ) -> anyhow::Result<()> {
+        let home = cluster.home;
+        let unjoined = std::mem::take(&mut cluster.unjoined);
+        let seeds = old_nodes.iter().filter(|index| !unjoined.contains(index));
+        let addresses: Vec<String> = seeds.map(|index| home.config(*index).peer_address()).collect();
+        for index in unjoined {
+            let token =
+                client.request(&JOIN_TOKEN, "", &(), &NewJoinToken::default(), SHORT_TIMEOUT)?.value.token;
+            let join = Join { addresses: addresses.clone(), token };
+            cluster
+                .start(index, self.with_client_access(NodeConfig { join: Some(join), ..home.config(index) }));
+        }
+        Ok(())
     }
 
     /// Exposes a node to local web pages, and to other machines if `--listen` was given. Commands still reach
@@ -207,9 +254,11 @@ impl Dev {
             status.cluster_id, status.shards.total
         );
         for node in &status.nodes {
-            text.push_str(&format!("  http://{}  {}  {}\n", node.http, node.id, node.role));
+            let note = if node.state == NodeState::Silent { "  (unreachable)" } else { "" };
+            text.push_str(&format!("  http://{}  {}  {}{note}\n", node.http, node.id, node.role));
         }
-        let Listen { http, peer, .. } = home.config(1).listen;
+        let first_node = (1..=home.nodes).find(|index| !home.is_removed(*index)).unwrap_or(1);
+        let Listen { http, peer, .. } = home.config(first_node).listen;
         let dashboard = format!("http://shardloom.localhost:{}/", http.port());
         text.push_str(&format!("dashboard: {dashboard} or http://{peer}/\n"));
         // The link avoids the admin port, because a node also starts if another program is listening there.
@@ -258,6 +307,8 @@ struct DevCluster<'a> {
     runtime: CallRuntime,
     /// Each task returns its node's index.
     nodes: JoinSet<(u16, anyhow::Result<()>)>,
+    /// The stopped nodes that need a join token: new ones, and those whose join was interrupted.
+    unjoined: Vec<u16>,
     shutdown: CancellationToken,
     interrupted: CancellationToken,
     /// Cancelled by a second interrupt.
@@ -290,6 +341,7 @@ impl<'a> DevCluster<'a> {
             home,
             runtime,
             nodes,
+            unjoined: Vec::new(),
             shutdown,
             interrupted: interrupt_token,
             aborted: abort_token,
@@ -302,16 +354,19 @@ impl<'a> DevCluster<'a> {
         self.nodes.spawn_on(async move { (index, node.await) }, self.runtime.handle());
     }
 
-    /// Polls until `poll`, which receives the number of running nodes, returns a value. Fails if a node exits
-    /// early or on Ctrl-C.
-    fn wait<T>(&mut self, description: &str, mut poll: impl FnMut(usize) -> Option<T>) -> anyhow::Result<T> {
+    /// Polls until `poll` returns a value. Fails if a node exits early or on Ctrl-C.
+    fn wait<T>(
+        &mut self,
+        description: &str,
+        mut poll: impl FnMut(&mut Self) -> anyhow::Result<Option<T>>,
+    ) -> anyhow::Result<T> {
         let deadline = Instant::now() + READY_TIMEOUT;
         loop {
             self.reap_nodes()?;
             if self.interrupted.is_cancelled() {
                 bail!("interrupted before the cluster was up");
             }
-            if let Some(value) = poll(self.nodes.len()) {
+            if let Some(value) = poll(self)? {
                 return Ok(value);
             }
             if Instant::now() >= deadline {
@@ -345,12 +400,17 @@ impl<'a> DevCluster<'a> {
     }
 
     /// Handles a node that exited on its own. If it was removed from the cluster, the others keep serving.
-    /// Fails if it exited for another reason or was the last node.
+    /// If it has not joined yet, it is queued for that. Fails if it exited for another reason or was the last
+    /// node.
     fn handle_exit(&mut self, exit: NodeExit) -> anyhow::Result<()> {
         let (index, exit) = exit.context("a node failed")?;
         let error = match exit {
             Ok(()) => bail!("a node stopped unexpectedly"),
             Err(error) if was_removed(&error) => error,
+            Err(error) if is_unjoined(&error) && !self.nodes.is_empty() => {
+                self.unjoined.push(index);
+                return Ok(());
+            }
             Err(error) => return Err(error.context("a node failed")),
         };
         self.home.mark_removed(index)?;
@@ -375,6 +435,7 @@ impl<'a> DevCluster<'a> {
                     exit = self.nodes.join_next() => match exit {
                         Some(exit) => match exit? {
                             (index, Err(error)) if was_removed(&error) => self.home.mark_removed(index)?,
+                            (_, Err(error)) if is_unjoined(&error) => {}
                             (_, exit) => exit?,
                         },
                         None => return Ok(()),
@@ -392,4 +453,9 @@ type NodeExit = Result<(u16, anyhow::Result<()>), JoinError>;
 /// Returns whether a node exited because it is no longer a member.
 fn was_removed(error: &anyhow::Error) -> bool {
     error.chain().any(|cause| matches!(cause.downcast_ref(), Some(ClusterError::Removed { .. })))
+}
+
+/// Returns whether a node exited because it has files, but never became a member.
+fn is_unjoined(error: &anyhow::Error) -> bool {
+    error.chain().any(|cause| matches!(cause.downcast_ref(), Some(ClusterError::NoCluster)))
 }

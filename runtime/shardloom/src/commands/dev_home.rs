@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use anyhow::{Context, anyhow, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use shardloom::config::{HTTP_PORT, Listen, NodeConfig};
 
 /// A node's shutdown timeout in milliseconds. All nodes stop together, so none can take over shards.
@@ -13,44 +13,107 @@ const SHUTDOWN_MS: u64 = 1_000;
 /// The distance between the ports of consecutive nodes.
 const PORT_STEP: u16 = 10;
 
+/// The default number of nodes, which is the smallest that survives the loss of one.
+const NODES_DEFAULT: u16 = 3;
+
+/// The maximum number of nodes. Each needs its own ports, sockets and logs.
+pub(super) const NODES_MAX: u16 = 64;
+
+/// The files in which a cluster's first port and its number of nodes are saved.
+const PORT_FILE: &str = "http-port";
+const NODES_FILE: &str = "node-count";
+
 /// The parent directory of all nodes, and their ports.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct DevHome<'a> {
     data: &'a Path,
     http_port: u16,
+    /// The number of nodes to start, including removed ones, which are skipped.
+    pub(super) nodes: u16,
 }
 
 impl<'a> DevHome<'a> {
-    /// Prepares the directory and ports for `nodes` nodes before any of them starts. An existing cluster must
-    /// keep its ports, because its nodes look for each other at their old addresses.
+    /// Prepares the directory and ports before any node starts. An existing cluster must keep its ports,
+    /// because its nodes look for each other at their old addresses. By default it also keeps its nodes,
+    /// because its shards need their replicas.
     ///
-    /// Fails if other ports are requested for an existing cluster, or a port is unavailable.
+    /// Writes nothing and fails if `data` is the wrong path or lacks its first node, if other ports are
+    /// requested for an existing cluster, or if a port is unavailable.
     pub(super) fn open(
         data: &'a Path,
         requested_port: Option<u16>,
-        nodes: u16,
+        requested_nodes: Option<u16>,
     ) -> anyhow::Result<DevHome<'a>> {
-        let file = data.join("http-port");
-        let has_cluster = DevHome { data, http_port: 0 }.token_file().exists();
-        let http_port = match (requested_port, has_cluster.then(|| read_saved_port(&file)).transpose()?) {
-            (requested_port, None) => requested_port.unwrap_or(HTTP_PORT),
-            (requested_port, Some(has_cluster)) => {
-                ensure!(
-                    requested_port.is_none_or(|requested_port| requested_port == has_cluster),
-                    "the cluster in {} was created with ports starting at {has_cluster}: omit --http-port, or \
-                     start a new cluster in another directory",
-                    data.display()
-                );
-                has_cluster
-            }
+        ensure!(data.is_dir() || !data.exists(), "--data {} is not a directory", data.display());
+        let mut home = DevHome {
+            data,
+            http_port: requested_port.unwrap_or(HTTP_PORT),
+            nodes: requested_nodes.unwrap_or(NODES_DEFAULT),
         };
-        let home = DevHome { data, http_port };
-        home.check_ports(nodes)?;
-        if !has_cluster {
-            let save_result = fs::create_dir_all(data).and_then(|()| fs::write(&file, http_port.to_string()));
-            save_result.with_context(|| file.display().to_string())?;
+        if home.has_cluster() {
+            home.http_port = read_saved_port(&data.join(PORT_FILE))?;
+            ensure!(
+                requested_port.is_none_or(|port| port == home.http_port),
+                "the cluster in {} was created with ports starting at {}: omit --http-port, or start a new \
+                 cluster in another directory",
+                data.display(),
+                home.http_port
+            );
+            home.nodes = requested_nodes.unwrap_or_else(|| home.existing_node_count());
+        } else if let Some(index) = home.members().next() {
+            bail!(
+                "{} is missing, but {} belongs to an existing cluster: restore node-1 with that file, or start a \
+                 new cluster in another directory",
+                home.token_file().display(),
+                home.directory(index).display()
+            );
+        } else {
+            ensure!(
+                !is_node_directory(data),
+                "{} is the data directory of one node: pass the directory that contains node-1, or start \
+                 this node with `shardloom node`",
+                data.display()
+            );
         }
+        home.check_ports()?;
+        if !home.has_cluster() {
+            home.save(PORT_FILE, home.http_port)?;
+        }
+        home.save(NODES_FILE, home.nodes)?;
         Ok(home)
+    }
+
+    fn save(&self, name: &str, value: u16) -> anyhow::Result<()> {
+        let file = self.data.join(name);
+        let result = fs::create_dir_all(self.data).and_then(|()| fs::write(&file, value.to_string()));
+        result.with_context(|| file.display().to_string())
+    }
+
+    /// Returns the node count of the last start, or more if that omitted members. The saved count covers
+    /// nodes that have no data yet. Directories from 0.1.0 lack it.
+    fn existing_node_count(&self) -> u16 {
+        let text = fs::read_to_string(self.data.join(NODES_FILE)).unwrap_or_default();
+        let saved = text.trim().parse().ok().filter(|nodes| (1..=NODES_MAX).contains(nodes));
+        self.members().fold(saved.unwrap_or(NODES_DEFAULT), u16::max)
+    }
+
+    /// Returns the nodes that have data and were not removed.
+    fn members(&self) -> impl Iterator<Item = u16> {
+        (1..=NODES_MAX).filter(|index| self.has_data(*index) && !self.is_removed(*index))
+    }
+
+    /// Returns the members that a smaller `--nodes` leaves stopped.
+    pub(super) fn omitted_members(&self) -> Vec<u16> {
+        self.members().filter(|index| *index > self.nodes).collect()
+    }
+
+    pub(super) fn has_cluster(&self) -> bool {
+        self.token_file().exists()
+    }
+
+    /// Returns whether a node has run before.
+    pub(super) fn has_data(&self, index: u16) -> bool {
+        is_node_directory(&self.directory(index))
     }
 
     /// Returns a node's data directory. Indexes start at 1.
@@ -114,7 +177,8 @@ impl<'a> DevHome<'a> {
 
     /// Checks that all ports are available. A node would detect a conflict too, but only after the others
     /// have started.
-    fn check_ports(&self, nodes: u16) -> anyhow::Result<()> {
+    fn check_ports(&self) -> anyhow::Result<()> {
+        let nodes = self.nodes;
         let last = u32::from(self.http_port) + u32::from(nodes - 1) * u32::from(PORT_STEP) + 2;
         ensure!(
             last <= u32::from(u16::MAX),
@@ -124,12 +188,34 @@ impl<'a> DevHome<'a> {
         );
         for index in 1..=nodes {
             let Listen { http, peer, gossip, .. } = self.listen(index);
-            TcpListener::bind(http).map(drop).map_err(|error| port_error(http, "TCP", &error))?;
-            UdpSocket::bind(peer).map(drop).map_err(|error| port_error(peer, "UDP", &error))?;
-            UdpSocket::bind(gossip).map(drop).map_err(|error| port_error(gossip, "UDP", &error))?;
+            TcpListener::bind(http).map(drop).map_err(|error| self.port_error(http, "TCP", &error))?;
+            UdpSocket::bind(peer).map(drop).map_err(|error| self.port_error(peer, "UDP", &error))?;
+            UdpSocket::bind(gossip).map(drop).map_err(|error| self.port_error(gossip, "UDP", &error))?;
         }
         Ok(())
     }
+
+    /// Explains why a port is unavailable, and what to do.
+    fn port_error(&self, address: SocketAddr, protocol: &str, error: &io::Error) -> anyhow::Error {
+        let reason = match error.kind() {
+            io::ErrorKind::AddrInUse => "is in use, possibly by another cluster",
+            io::ErrorKind::PermissionDenied => "requires elevated privileges",
+            _ => "is unavailable",
+        };
+        let advice = if self.has_cluster() {
+            format!(
+                "the cluster in {} needs this port, so check whether it is already running",
+                self.data.display()
+            )
+        } else {
+            "choose another --http-port".to_owned()
+        };
+        anyhow!("{protocol} port {} {reason} ({error}): {advice}", address.port())
+    }
+}
+
+fn is_node_directory(directory: &Path) -> bool {
+    directory.join("gossip.db").exists()
 }
 
 /// Returns an existing cluster's port. A cluster that predates the port file uses the default.
@@ -142,16 +228,6 @@ fn read_saved_port(file: &Path) -> anyhow::Result<u16> {
     text.trim().parse().with_context(|| format!("{} does not contain a valid port: {text:?}", file.display()))
 }
 
-/// Explains why a port is unavailable, and what to do.
-fn port_error(address: SocketAddr, protocol: &str, error: &io::Error) -> anyhow::Error {
-    let reason = match error.kind() {
-        io::ErrorKind::AddrInUse => "is in use, possibly by another cluster",
-        io::ErrorKind::PermissionDenied => "requires elevated privileges",
-        _ => "is unavailable",
-    };
-    anyhow!("{protocol} port {} {reason} ({error}): choose another --http-port", address.port())
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -160,13 +236,14 @@ mod tests {
     fn free_ports() -> impl Iterator<Item = u16> {
         let start = 12_000 + std::process::id() % 1_800 * 10;
         let start = u16::try_from(start).unwrap();
-        let is_free = |port: &u16| DevHome::open(tempfile::tempdir().unwrap().path(), Some(*port), 1).is_ok();
+        let is_free =
+            |port: &u16| DevHome::open(tempfile::tempdir().unwrap().path(), Some(*port), Some(1)).is_ok();
         (start..32_000).step_by(10).filter(is_free)
     }
 
     #[test]
     fn nodes_use_default_ports() {
-        let listen = |http_port, index| DevHome { data: Path::new("d"), http_port }.listen(index);
+        let listen = |http_port, index| DevHome { data: Path::new("d"), http_port, nodes: 3 }.listen(index);
         assert_eq!(listen(HTTP_PORT, 1), Listen::default());
         let Listen { http, peer, gossip, .. } = listen(9080, 3);
         assert_eq!([http, peer, gossip].map(|address| address.port()), [9100, 9101, 9102]);
@@ -179,7 +256,7 @@ mod tests {
         // This makes the bound port the first node's peer port. If its HTTP port is in use too, that one is
         // reported.
         let port = blocking_socket.local_addr().unwrap().port() - 1;
-        let message = DevHome::open(directory.path(), Some(port), 1).unwrap_err().to_string();
+        let message = DevHome::open(directory.path(), Some(port), Some(1)).unwrap_err().to_string();
         assert!(message.contains("is in use") && message.contains("--http-port"), "{message}");
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
     }
@@ -187,7 +264,7 @@ mod tests {
     #[test]
     fn removal_lasts_until_data_deleted() {
         let directory = tempfile::tempdir().unwrap();
-        let home = DevHome { data: directory.path(), http_port: 9080 };
+        let home = DevHome { data: directory.path(), http_port: 9080, nodes: 3 };
         fs::create_dir(home.directory(2)).unwrap();
         home.mark_removed(2).unwrap();
         assert_eq!([1, 2, 3].map(|index| home.is_removed(index)), [false, true, false]);
@@ -198,7 +275,7 @@ mod tests {
     #[test]
     fn out_of_range_ports_are_rejected() {
         let directory = tempfile::tempdir().unwrap();
-        let message = DevHome::open(directory.path(), Some(65_530), 3).unwrap_err().to_string();
+        let message = DevHome::open(directory.path(), Some(65_530), None).unwrap_err().to_string();
         assert!(message.contains("too high") && message.contains("65552"), "{message}");
     }
 
@@ -207,7 +284,7 @@ mod tests {
         let directory = tempfile::tempdir().unwrap();
         let mut free = free_ports();
         let port = free.next().unwrap();
-        let open = |requested| DevHome::open(directory.path(), requested, 1).map(|home| home.http_port);
+        let open = |requested| DevHome::open(directory.path(), requested, Some(1)).map(|home| home.http_port);
         assert_eq!(open(Some(port)).unwrap(), port);
         // No node has started yet, so the ports can still change.
         let other_port = free.next().unwrap();
@@ -220,5 +297,57 @@ mod tests {
         assert!(message.contains(&format!("starting at {other_port}:")), "{message}");
         fs::remove_file(directory.path().join("http-port")).unwrap();
         assert!(open(Some(other_port)).unwrap_err().to_string().contains("7080"));
+    }
+
+    /// Writes the files that the nodes of a first start would create.
+    fn create_nodes(home: &DevHome<'_>) {
+        for index in 1..=home.nodes {
+            fs::create_dir_all(home.directory(index).join("gossip.db")).unwrap();
+        }
+        fs::write(home.token_file(), "token").unwrap();
+    }
+
+    #[test]
+    fn default_node_count_covers_every_member() {
+        for first in 1..=6 {
+            for second in 1..=6 {
+                let directory = tempfile::tempdir().unwrap();
+                let start = |nodes| {
+                    let home = DevHome { data: directory.path(), http_port: HTTP_PORT, nodes };
+                    home.save(NODES_FILE, nodes).unwrap();
+                    create_nodes(&home);
+                    home
+                };
+                assert_eq!(start(first).existing_node_count(), first);
+                let home = start(second);
+                assert_eq!(home.omitted_members(), Vec::from_iter(second + 1..=first));
+                assert_eq!(home.existing_node_count(), first.max(second));
+
+                for damaged in ["", "0", "65"] {
+                    fs::write(directory.path().join(NODES_FILE), damaged).unwrap();
+                    assert_eq!(home.existing_node_count(), first.max(second).max(NODES_DEFAULT));
+                }
+
+                home.save(NODES_FILE, second).unwrap();
+                home.omitted_members().into_iter().for_each(|index| home.mark_removed(index).unwrap());
+                // A node whose data was deleted is replaced.
+                fs::remove_dir_all(home.directory(second)).unwrap();
+                assert_eq!(home.existing_node_count(), second);
+            }
+        }
+    }
+
+    #[test]
+    fn wrong_or_incomplete_directory_is_rejected() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = DevHome { data: directory.path(), http_port: HTTP_PORT, nodes: 2 };
+        create_nodes(&home);
+        let error = |data: PathBuf| DevHome::open(&data, None, None).unwrap_err().to_string();
+        assert!(error(home.token_file()).contains("is not a directory"));
+        assert!(error(home.directory(1)).contains("is the data directory of one node"));
+
+        fs::remove_dir_all(home.directory(1)).unwrap();
+        assert!(error(directory.path().to_owned()).contains("node-1/admin.token is missing"));
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
     }
 }

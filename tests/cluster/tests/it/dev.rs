@@ -231,6 +231,7 @@ fn removed_nodes_stay_removed_after_restart() -> Result<()> {
     dev.stop()?;
 
     dev.start(1)?;
+    dev.wait_for("out", &format!("dashboard: http://shardloom.localhost:{}/", dev.ports.first + 20))?;
     let last = dev.id_of(3)?;
     for args in [["node", "drain", &last].as_slice(), &["node", "remove", "--force", &last]] {
         let output = cli_error(&dev, args)?;
@@ -243,6 +244,51 @@ fn removed_nodes_stay_removed_after_restart() -> Result<()> {
     std::fs::remove_dir_all(dev.data().join("node-2"))?;
     dev.start(2)?;
     ensure!(dev.ids()?.len() == 2, "{:?}", dev.ids()?);
+    dev.stop()
+}
+
+#[test]
+fn restart_keeps_the_nodes_and_reports_other_flags() -> Result<()> {
+    let mut dev = DevProcess::new()?;
+    // Each row has the flags of one start, the number of nodes that must run, and the expected notice.
+    let starts: [(&[&str], u16, &str); 3] = [
+        (&["--nodes", "1", "--shards", "16"], 1, "creating a new cluster"),
+        (&["--shards", "32"], 1, "--shards is ignored"),
+        (&["--nodes", "2"], 2, "adding node-2"),
+    ];
+    for (flags, nodes, notice) in starts {
+        let mut command = dev.command()?;
+        command.arg("dev").args(flags).arg("--data").arg(dev.data());
+        dev.run(command, nodes)?;
+        dev.wait_for("err", notice)?;
+        let error = cli_error(&dev, &["dev", "--data", &dev.data().display().to_string()])?;
+        ensure!(error.contains("already running"), "{error}");
+        dev.stop()?;
+    }
+    Ok(())
+}
+
+#[test]
+fn start_completes_an_interrupted_join() -> Result<()> {
+    let mut dev = DevProcess::new()?;
+    let mut command = dev.command()?;
+    command.args(["dev", "--shards", "16", "--nodes", "1", "--data"]).arg(dev.data());
+    dev.run(command, 1)?;
+    dev.stop()?;
+
+    // A node that has no way to join leaves the same files as one that is stopped before it joins.
+    let directory = dev.data().join("node-2");
+    let mut node = dev.command()?;
+    node.arg("node").arg("--data").arg(&directory);
+    for (flag, port) in ["--http", "--peer", "--gossip"].into_iter().zip(dev.ports.first + 10..) {
+        node.args([flag, &format!("127.0.0.1:{port}")]);
+    }
+    let error = String::from_utf8(node.output()?.stderr)?;
+    ensure!(error.contains("does not belong to a cluster yet"), "{error}");
+    check_exists(&directory.join("gossip.db"))?;
+
+    dev.start(NODES)?;
+    ensure!(dev.ids()?.len() == usize::from(NODES), "{:?}", dev.ids()?);
     dev.stop()
 }
 
