@@ -2,13 +2,11 @@
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use clap::Args;
 use shardloom::config::{Bootstrap, Join, Listen, LogFormat, NodeConfig, machine};
 use shardloom::log;
-use shardloom::node::boot;
 use shardloom_api::access::{JOIN_TOKEN, NewJoinToken};
 use shardloom_api::credentials::Credentials;
 use shardloom_api::health::READYZ;
@@ -18,19 +16,11 @@ use shardloom_api::text::{decode, trim_token};
 use shardloom_cli::client::{Client, SHORT_TIMEOUT};
 use shardloom_cli::watch::ProjectWatcher;
 use shardloom_cli::{Global, descriptors, output, progress};
-use shardloom_cluster::ClusterError;
 use shardloom_protocol::origin::Origin;
-use shardloom_threads::CallRuntime;
-use tokio::signal::unix::{SignalKind, signal};
-use tokio::task::{JoinError, JoinSet};
-use tokio_util::sync::CancellationToken;
 
+use super::dev_cluster::DevCluster;
 use super::dev_home::{DevHome, NODES_MAX};
 
-/// How long the cluster may take to become ready.
-const READY_TIMEOUT: Duration = Duration::from_secs(60);
-/// The polling interval while waiting.
-const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The origins of a developer's own web server, such as Vite.
 const LOCAL_ORIGINS: [&str; 3] = ["http://localhost:*", "http://127.0.0.1:*", "http://[::1]:*"];
 
@@ -117,7 +107,7 @@ impl Dev {
             // Print only a token that this run generated. A saved one may be the user's own secret.
             let new_token = read_token(&home.token_file()).filter(|_| !has_saved_token);
             let summary =
-                self.format_summary(&status, &home, data, cluster.nodes.len(), new_token.as_deref());
+                self.format_summary(&status, &home, data, cluster.running_count(), new_token.as_deref());
             output::print_stdout(summary.trim_end());
             cluster.serve(watch, &client)?;
             Ok(status.cluster_id)
@@ -133,7 +123,15 @@ impl Dev {
             return;
         }
         for index in (2..=home.nodes).filter(|index| !home.has_data(*index)) {
-            output::print_stderr(format!("adding node-{index} to the cluster in {data}"));
+            output::print_stderr(if home.saved_node_count().is_some_and(|count| index <= count) {
+                format!(
+                    "warning: {} is missing, so a new node will replace it; if you moved it, restore it, because \
+                     the cluster starts only with a majority of its members",
+                    home.directory(index).display()
+                )
+            } else {
+                format!("adding node-{index} to the cluster in {data}")
+            });
         }
         let omitted: Vec<String> =
             home.omitted_members().iter().map(|index| format!("node-{index}")).collect();
@@ -183,25 +181,39 @@ impl Dev {
         let open = |servers: &[String]| Client::open(servers, Some(token.to_owned()), None);
         let client = open(&old_nodes.iter().map(server).collect::<Vec<_>>())?;
         let is_ready = |client: &Client| client.passes_check(&READYZ);
-        let node_clients = old_nodes.iter().chain(&new_nodes).map(|index| open(&[server(index)]));
-        let node_clients = node_clients.collect::<Result<Vec<_>, _>>()?;
+        let node_clients =
+            old_nodes.iter().chain(&new_nodes).map(|index| Ok((*index, open(&[server(index)])?)));
+        let node_clients = node_clients.collect::<anyhow::Result<Vec<_>>>()?;
         cluster.unjoined.extend(new_nodes);
+        let mut unready_nodes = Vec::new();
         let status = cluster.wait("all nodes and shards to become ready", |cluster| {
             if !cluster.unjoined.is_empty() {
                 if is_ready(&client) {
-                    self.join_nodes(cluster, &client, &old_nodes)?;
+                    self.join_nodes(home, cluster, &client, &old_nodes)?;
                 }
                 return Ok(None);
             }
-            let running = cluster.nodes.len();
+            let running = cluster.running_count();
             // Check each node directly, because a member counts as live shortly before it participates.
             // The other nodes learn of its lease shortly afterwards, and until then a deploy would skip it.
-            let is_complete = |node: &&Client| is_ready(node) && count_reachable(node) >= running;
-            let ready = node_clients.iter().filter(is_complete).count();
+            unready_nodes.clear();
+            let mut ready = 0;
+            for (index, node) in &node_clients {
+                if !is_ready(node) {
+                    unready_nodes.push(home.directory(*index).display().to_string());
+                } else if count_reachable(node) >= running {
+                    ready += 1;
+                }
+            }
             let status = client.read(&STATUS).ok().map(|response| response.value);
             Ok(status.filter(|status| ready >= running && status.shards.all_served()))
-        })?;
+        });
         wait.finish_and_clear();
+        if status.is_err() && !unready_nodes.is_empty() {
+            output::print_stderr(format!("these nodes did not become ready: {}", unready_nodes.join(", ")));
+        }
+        let status = status?;
+        home.save_node_count()?;
         let servers: Vec<String> = status.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         Credentials::for_current_user()?.save(&status.cluster_id, &servers, token)?;
         Ok((status, client))
@@ -210,11 +222,11 @@ impl Dev {
     /// Starts each unjoined node with a join token and the addresses of the other `old_nodes`.
     fn join_nodes(
         &self,
+        home: &DevHome<'_>,
         cluster: &mut DevCluster<'_>,
         client: &Client,
         old_nodes: &[u16],
     ) -> anyhow::Result<()> {
-        let home = cluster.home;
         let unjoined = std::mem::take(&mut cluster.unjoined);
         let seeds = old_nodes.iter().filter(|index| !unjoined.contains(index));
         let addresses: Vec<String> = seeds.map(|index| home.config(*index).peer_address()).collect();
@@ -290,172 +302,4 @@ fn count_reachable(node: &Client) -> usize {
 
 fn parse_wildcard_address(text: &str) -> Result<IpAddr, &'static str> {
     text.parse().ok().filter(IpAddr::is_unspecified).ok_or("must be 0.0.0.0, or :: to include IPv6")
-}
-
-/// Returns whether the process should outlive its terminal, as under `nohup`.
-fn ignores_sighup() -> bool {
-    let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
-    let ignored_mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
-    let ignored_mask = ignored_mask.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).unwrap_or(0);
-    // The lowest bit stands for signal 1.
-    ignored_mask & 1 << (SignalKind::hangup().as_raw_value() - 1) != 0
-}
-
-/// The nodes that run in this process.
-struct DevCluster<'a> {
-    home: &'a DevHome<'a>,
-    runtime: CallRuntime,
-    /// Each task returns its node's index.
-    nodes: JoinSet<(u16, anyhow::Result<()>)>,
-    /// The stopped nodes that need a join token: new ones, and those whose join was interrupted.
-    unjoined: Vec<u16>,
-    shutdown: CancellationToken,
-    interrupted: CancellationToken,
-    /// Cancelled by a second interrupt.
-    aborted: CancellationToken,
-    _listener: JoinSet<()>,
-}
-
-impl<'a> DevCluster<'a> {
-    fn new(home: &'a DevHome<'a>) -> anyhow::Result<Self> {
-        let runtime = boot::runtime(&home.config(1).limits)?;
-        let interrupt_token = CancellationToken::new();
-        let abort_token = CancellationToken::new();
-        let mut listener = JoinSet::new();
-        let tokens = [interrupt_token.clone(), abort_token.clone()];
-        let listen = async move {
-            let Ok(mut terminate) = signal(SignalKind::terminate()) else { return };
-            let mut hang_up = (!ignores_sighup()).then(|| signal(SignalKind::hangup()).ok()).flatten();
-            for tokens in tokens {
-                tokio::select! {
-                    result = tokio::signal::ctrl_c() => if result.is_err() { return },
-                    _ = terminate.recv() => {}
-                    Some(_) = async { hang_up.as_mut()?.recv().await } => {}
-                }
-                tokens.cancel();
-            }
-        };
-        listener.spawn_on(listen, runtime.handle());
-        let (nodes, shutdown) = (JoinSet::new(), CancellationToken::new());
-        Ok(Self {
-            home,
-            runtime,
-            nodes,
-            unjoined: Vec::new(),
-            shutdown,
-            interrupted: interrupt_token,
-            aborted: abort_token,
-            _listener: listener,
-        })
-    }
-
-    fn start(&mut self, index: u16, config: NodeConfig) {
-        let node = boot::run(config, self.shutdown.clone());
-        self.nodes.spawn_on(async move { (index, node.await) }, self.runtime.handle());
-    }
-
-    /// Polls until `poll` returns a value. Fails if a node exits early or on Ctrl-C.
-    fn wait<T>(
-        &mut self,
-        description: &str,
-        mut poll: impl FnMut(&mut Self) -> anyhow::Result<Option<T>>,
-    ) -> anyhow::Result<T> {
-        let deadline = Instant::now() + READY_TIMEOUT;
-        loop {
-            self.reap_nodes()?;
-            if self.interrupted.is_cancelled() {
-                bail!("interrupted before the cluster was up");
-            }
-            if let Some(value) = poll(self)? {
-                return Ok(value);
-            }
-            if Instant::now() >= deadline {
-                bail!(
-                    "timed out after {READY_TIMEOUT:?} waiting for {description}; set SHARDLOOM_LOG=info to see the \
-                     node logs"
-                );
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-    }
-
-    /// Lets the nodes serve until interrupted, while watching a directory for changes.
-    fn serve(&mut self, mut watch: Option<ProjectWatcher>, client: &Client) -> anyhow::Result<()> {
-        while !self.interrupted.is_cancelled() {
-            self.reap_nodes()?;
-            if let Some(watch) = &mut watch {
-                watch.poll(client);
-            }
-            std::thread::sleep(POLL_INTERVAL);
-        }
-        Ok(())
-    }
-
-    /// Handles the nodes that have exited.
-    fn reap_nodes(&mut self) -> anyhow::Result<()> {
-        while let Some(exit) = self.nodes.try_join_next() {
-            self.handle_exit(exit)?;
-        }
-        Ok(())
-    }
-
-    /// Handles a node that exited on its own. If it was removed from the cluster, the others keep serving.
-    /// If it has not joined yet, it is queued for that. Fails if it exited for another reason or was the last
-    /// node.
-    fn handle_exit(&mut self, exit: NodeExit) -> anyhow::Result<()> {
-        let (index, exit) = exit.context("a node failed")?;
-        let error = match exit {
-            Ok(()) => bail!("a node stopped unexpectedly"),
-            Err(error) if was_removed(&error) => error,
-            Err(error) if is_unjoined(&error) && !self.nodes.is_empty() => {
-                self.unjoined.push(index);
-                return Ok(());
-            }
-            Err(error) => return Err(error.context("a node failed")),
-        };
-        self.home.mark_removed(index)?;
-        if self.nodes.is_empty() {
-            return Err(error.context("the last node stopped"));
-        }
-        let advice = self.home.removal_advice(index);
-        let remaining = self.nodes.len();
-        output::print_stderr(format!(
-            "node-{index} was removed from the cluster and has stopped; {remaining} node(s) still running; {advice}"
-        ));
-        Ok(())
-    }
-
-    /// Stops all nodes and waits for them, unless interrupted again.
-    fn stop(mut self) -> anyhow::Result<()> {
-        self.shutdown.cancel();
-        output::print_final("shutting down".to_owned());
-        self.runtime.block_on(async {
-            loop {
-                tokio::select! {
-                    exit = self.nodes.join_next() => match exit {
-                        Some(exit) => match exit? {
-                            (index, Err(error)) if was_removed(&error) => self.home.mark_removed(index)?,
-                            (_, Err(error)) if is_unjoined(&error) => {}
-                            (_, exit) => exit?,
-                        },
-                        None => return Ok(()),
-                    },
-                    () = self.aborted.cancelled() => bail!("interrupted a second time: shutdown aborted"),
-                }
-            }
-        })
-    }
-}
-
-/// A node's index and exit result.
-type NodeExit = Result<(u16, anyhow::Result<()>), JoinError>;
-
-/// Returns whether a node exited because it is no longer a member.
-fn was_removed(error: &anyhow::Error) -> bool {
-    error.chain().any(|cause| matches!(cause.downcast_ref(), Some(ClusterError::Removed { .. })))
-}
-
-/// Returns whether a node exited because it has files, but never became a member.
-fn is_unjoined(error: &anyhow::Error) -> bool {
-    error.chain().any(|cause| matches!(cause.downcast_ref(), Some(ClusterError::NoCluster)))
 }

@@ -51,7 +51,7 @@ impl<'a> DevHome<'a> {
             nodes: requested_nodes.unwrap_or(NODES_DEFAULT),
         };
         if home.has_cluster() {
-            home.http_port = read_saved_port(&data.join(PORT_FILE))?;
+            home.http_port = read_saved_port(&data.join(PORT_FILE))?.unwrap_or(home.http_port);
             ensure!(
                 requested_port.is_none_or(|port| port == home.http_port),
                 "the cluster in {} was created with ports starting at {}: omit --http-port, or start a new \
@@ -79,8 +79,12 @@ impl<'a> DevHome<'a> {
         if !home.has_cluster() {
             home.save(PORT_FILE, home.http_port)?;
         }
-        home.save(NODES_FILE, home.nodes)?;
         Ok(home)
+    }
+
+    /// Records the number of nodes, once all of them have started.
+    pub(super) fn save_node_count(&self) -> anyhow::Result<()> {
+        self.save(NODES_FILE, self.nodes)
     }
 
     fn save(&self, name: &str, value: u16) -> anyhow::Result<()> {
@@ -89,12 +93,15 @@ impl<'a> DevHome<'a> {
         result.with_context(|| file.display().to_string())
     }
 
-    /// Returns the node count of the last start, or more if that omitted members. The saved count covers
-    /// nodes that have no data yet. Directories from 0.1.0 lack it.
+    /// Returns the node count of the last successful start. Directories from 0.1.0 do not record it.
+    pub(super) fn saved_node_count(&self) -> Option<u16> {
+        let text = fs::read_to_string(self.data.join(NODES_FILE)).ok()?;
+        text.trim().parse().ok().filter(|nodes| (1..=NODES_MAX).contains(nodes))
+    }
+
+    /// Returns the saved node count, or more if that would omit members.
     fn existing_node_count(&self) -> u16 {
-        let text = fs::read_to_string(self.data.join(NODES_FILE)).unwrap_or_default();
-        let saved = text.trim().parse().ok().filter(|nodes| (1..=NODES_MAX).contains(nodes));
-        self.members().fold(saved.unwrap_or(NODES_DEFAULT), u16::max)
+        self.members().fold(self.saved_node_count().unwrap_or(NODES_DEFAULT), u16::max)
     }
 
     /// Returns the nodes that have data and were not removed.
@@ -218,14 +225,15 @@ fn is_node_directory(directory: &Path) -> bool {
     directory.join("gossip.db").exists()
 }
 
-/// Returns an existing cluster's port. A cluster that predates the port file uses the default.
-fn read_saved_port(file: &Path) -> anyhow::Result<u16> {
+/// Returns an existing cluster's port, unless the file was lost or the cluster predates it.
+fn read_saved_port(file: &Path) -> anyhow::Result<Option<u16>> {
     let text = match fs::read_to_string(file) {
         Ok(text) => text,
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(HTTP_PORT),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
         Err(error) => return Err(error).with_context(|| file.display().to_string()),
     };
-    text.trim().parse().with_context(|| format!("{} does not contain a valid port: {text:?}", file.display()))
+    let port = text.trim().parse().map(Some);
+    port.with_context(|| format!("{} does not contain a valid port: {text:?}", file.display()))
 }
 
 #[cfg(test)]
@@ -296,7 +304,7 @@ mod tests {
         let message = open(Some(other_port - 1)).unwrap_err().to_string();
         assert!(message.contains(&format!("starting at {other_port}:")), "{message}");
         fs::remove_file(directory.path().join("http-port")).unwrap();
-        assert!(open(Some(other_port)).unwrap_err().to_string().contains("7080"));
+        assert_eq!(open(Some(other_port)).unwrap(), other_port);
     }
 
     /// Writes the files that the nodes of a first start would create.
@@ -314,7 +322,7 @@ mod tests {
                 let directory = tempfile::tempdir().unwrap();
                 let start = |nodes| {
                     let home = DevHome { data: directory.path(), http_port: HTTP_PORT, nodes };
-                    home.save(NODES_FILE, nodes).unwrap();
+                    home.save_node_count().unwrap();
                     create_nodes(&home);
                     home
                 };
@@ -328,7 +336,7 @@ mod tests {
                     assert_eq!(home.existing_node_count(), first.max(second).max(NODES_DEFAULT));
                 }
 
-                home.save(NODES_FILE, second).unwrap();
+                home.save_node_count().unwrap();
                 home.omitted_members().into_iter().for_each(|index| home.mark_removed(index).unwrap());
                 // A node whose data was deleted is replaced.
                 fs::remove_dir_all(home.directory(second)).unwrap();

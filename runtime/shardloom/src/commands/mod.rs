@@ -2,6 +2,7 @@
 //! its disk.
 
 mod dev;
+mod dev_cluster;
 mod dev_home;
 mod health;
 mod help;
