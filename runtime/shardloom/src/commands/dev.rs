@@ -123,15 +123,7 @@ impl Dev {
             return;
         }
         for index in (2..=home.nodes).filter(|index| !home.has_data(*index)) {
-            output::print_stderr(if home.saved_node_count().is_some_and(|count| index <= count) {
-                format!(
-                    "warning: {} is missing, so a new node will replace it; if you moved it, restore it, because \
-                     the cluster starts only with a majority of its members",
-                    home.directory(index).display()
-                )
-            } else {
-                format!("adding node-{index} to the cluster in {data}")
-            });
+            output::print_stderr(format!("adding node-{index} to the cluster in {data}"));
         }
         let omitted: Vec<String> =
             home.omitted_members().iter().map(|index| format!("node-{index}")).collect();
@@ -213,7 +205,7 @@ impl Dev {
             output::print_stderr(format!("these nodes did not become ready: {}", unready_nodes.join(", ")));
         }
         let status = status?;
-        home.save_node_count()?;
+        home.save_nodes()?;
         let servers: Vec<String> = status.nodes.iter().map(|node| format!("http://{}", node.http)).collect();
         Credentials::for_current_user()?.save(&status.cluster_id, &servers, token)?;
         Ok((status, client))

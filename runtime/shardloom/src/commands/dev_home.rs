@@ -1,5 +1,6 @@
 //! The data directories and ports of the `shardloom dev` nodes.
 
+use std::collections::BTreeSet;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -19,9 +20,10 @@ const NODES_DEFAULT: u16 = 3;
 /// The maximum number of nodes. Each needs its own ports, sockets and logs.
 pub(super) const NODES_MAX: u16 = 64;
 
-/// The files in which a cluster's first port and its number of nodes are saved.
+/// The files in which a cluster's first port, its number of nodes and its members' indexes are saved.
 const PORT_FILE: &str = "http-port";
 const NODES_FILE: &str = "node-count";
+const MEMBERS_FILE: &str = "members";
 
 /// The parent directory of all nodes, and their ports.
 #[derive(Debug, PartialEq, Eq)]
@@ -37,7 +39,7 @@ impl<'a> DevHome<'a> {
     /// because its nodes look for each other at their old addresses. By default it also keeps its nodes,
     /// because its shards need their replicas.
     ///
-    /// Writes nothing and fails if `data` is the wrong path or lacks its first node, if other ports are
+    /// Writes nothing and fails if `data` is the wrong path or lacks a member's files, if other ports are
     /// requested for an existing cluster, or if a port is unavailable.
     pub(super) fn open(
         data: &'a Path,
@@ -60,6 +62,7 @@ impl<'a> DevHome<'a> {
                 home.http_port
             );
             home.nodes = requested_nodes.unwrap_or_else(|| home.existing_node_count());
+            home.check_member_directories()?;
         } else if let Some(index) = home.members().next() {
             bail!(
                 "{} is missing, but {} belongs to an existing cluster: restore node-1 with that file, or start a \
@@ -77,31 +80,71 @@ impl<'a> DevHome<'a> {
         }
         home.check_ports()?;
         if !home.has_cluster() {
-            home.save(PORT_FILE, home.http_port)?;
+            home.save_new_cluster()?;
         }
         Ok(home)
     }
 
-    /// Records the number of nodes, once all of them have started.
-    pub(super) fn save_node_count(&self) -> anyhow::Result<()> {
-        self.save(NODES_FILE, self.nodes)
+    fn save_new_cluster(&self) -> anyhow::Result<()> {
+        self.save(PORT_FILE, &self.http_port.to_string())?;
+        // The user may have deleted the nodes of an earlier cluster.
+        self.save(MEMBERS_FILE, "")?;
+        self.save_nodes()
     }
 
-    fn save(&self, name: &str, value: u16) -> anyhow::Result<()> {
+    /// Fails if a member's directory is missing. A new node would take its place, and could take its shards,
+    /// so that restoring the directory would not restore the cluster.
+    fn check_member_directories(&self) -> anyhow::Result<()> {
+        let missing: Vec<String> = self
+            .saved_members()
+            .range(..=self.nodes)
+            .map(|index| self.directory(*index))
+            .filter(|directory| !directory.exists())
+            .map(|directory| directory.display().to_string())
+            .collect();
+        ensure!(
+            missing.is_empty(),
+            "the data of a member is missing: restore {}. If a node's data is lost, create an empty directory \
+             in its place to start a new node",
+            missing.join(" and ")
+        );
+        Ok(())
+    }
+
+    /// Records the number of nodes and the members. For an existing cluster, call this after it has started.
+    pub(super) fn save_nodes(&self) -> anyhow::Result<()> {
+        self.save(NODES_FILE, &self.nodes.to_string())?;
+        self.save_members()
+    }
+
+    fn save_members(&self) -> anyhow::Result<()> {
+        let mut members = self.saved_members();
+        members.extend(self.members());
+        members.retain(|index| !self.is_removed(*index));
+        self.save(MEMBERS_FILE, &members.iter().map(u16::to_string).collect::<Vec<_>>().join(" "))
+    }
+
+    fn save(&self, name: &str, text: &str) -> anyhow::Result<()> {
         let file = self.data.join(name);
-        let result = fs::create_dir_all(self.data).and_then(|()| fs::write(&file, value.to_string()));
+        let result = fs::create_dir_all(self.data).and_then(|()| fs::write(&file, text));
         result.with_context(|| file.display().to_string())
     }
 
-    /// Returns the node count of the last successful start. Directories from 0.1.0 do not record it.
-    pub(super) fn saved_node_count(&self) -> Option<u16> {
-        let text = fs::read_to_string(self.data.join(NODES_FILE)).ok()?;
-        text.trim().parse().ok().filter(|nodes| (1..=NODES_MAX).contains(nodes))
+    /// Reads node indexes or a node count. A directory from 0.1.0 has neither file.
+    fn read_numbers(&self, name: &str) -> BTreeSet<u16> {
+        let text = fs::read_to_string(self.data.join(name)).unwrap_or_default();
+        let numbers = text.split_whitespace().filter_map(|word| word.parse().ok());
+        numbers.filter(|number| (1..=NODES_MAX).contains(number)).collect()
     }
 
-    /// Returns the saved node count, or more if that would omit members.
+    fn saved_members(&self) -> BTreeSet<u16> {
+        self.read_numbers(MEMBERS_FILE)
+    }
+
+    /// Returns the node count of the last successful start, or more if that would omit members.
     fn existing_node_count(&self) -> u16 {
-        self.members().fold(self.saved_node_count().unwrap_or(NODES_DEFAULT), u16::max)
+        let saved = self.read_numbers(NODES_FILE).pop_first().unwrap_or(NODES_DEFAULT);
+        self.members().chain(self.saved_members()).fold(saved, u16::max)
     }
 
     /// Returns the nodes that have data and were not removed.
@@ -142,7 +185,8 @@ impl<'a> DevHome<'a> {
     pub(super) fn mark_removed(&self, index: u16) -> anyhow::Result<()> {
         let file = self.removed_file(index);
         fs::write(&file, "This node was removed from its cluster.\n")
-            .with_context(|| file.display().to_string())
+            .with_context(|| file.display().to_string())?;
+        self.save_members()
     }
 
     /// Returns advice on what to do about a removed node.
@@ -322,7 +366,7 @@ mod tests {
                 let directory = tempfile::tempdir().unwrap();
                 let start = |nodes| {
                     let home = DevHome { data: directory.path(), http_port: HTTP_PORT, nodes };
-                    home.save_node_count().unwrap();
+                    home.save_nodes().unwrap();
                     create_nodes(&home);
                     home
                 };
@@ -336,11 +380,13 @@ mod tests {
                     assert_eq!(home.existing_node_count(), first.max(second).max(NODES_DEFAULT));
                 }
 
-                home.save_node_count().unwrap();
+                home.save_nodes().unwrap();
                 home.omitted_members().into_iter().for_each(|index| home.mark_removed(index).unwrap());
-                // A node whose data was deleted is replaced.
+                // A removed node is replaced once its data is deleted.
+                home.mark_removed(second).unwrap();
                 fs::remove_dir_all(home.directory(second)).unwrap();
                 assert_eq!(home.existing_node_count(), second);
+                home.check_member_directories().unwrap();
             }
         }
     }
@@ -357,5 +403,25 @@ mod tests {
         fs::remove_dir_all(home.directory(1)).unwrap();
         assert!(error(directory.path().to_owned()).contains("node-1/admin.token is missing"));
         assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
+    }
+
+    #[test]
+    fn missing_member_is_replaced_only_on_request() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = DevHome { data: directory.path(), http_port: HTTP_PORT, nodes: 4 };
+        create_nodes(&home);
+        home.save_nodes().unwrap();
+        for index in 2..=home.nodes {
+            fs::remove_dir_all(home.directory(index)).unwrap();
+            let error = DevHome::open(directory.path(), None, None).unwrap_err().to_string();
+            assert!(error.contains(&format!("restore {}.", home.directory(index).display())), "{error}");
+            fs::create_dir(home.directory(index)).unwrap();
+            home.check_member_directories().unwrap();
+        }
+
+        (1..=home.nodes).for_each(|index| fs::remove_dir_all(home.directory(index)).unwrap());
+        let new_home = DevHome { nodes: 1, ..home };
+        new_home.save_new_cluster().unwrap();
+        assert_eq!(new_home.existing_node_count(), 1);
     }
 }

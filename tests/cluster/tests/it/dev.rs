@@ -243,7 +243,6 @@ fn removed_nodes_stay_removed_after_restart() -> Result<()> {
     // Deleting a node's data frees its slot for a new node.
     std::fs::remove_dir_all(dev.data().join("node-2"))?;
     dev.start(2)?;
-    dev.wait_for("err", "node-2 is missing")?;
     ensure!(dev.ids()?.len() == 2, "{:?}", dev.ids()?);
     dev.stop()
 }
