@@ -23,7 +23,7 @@ pub(super) const NODES_MAX: u16 = 64;
 /// The files in which a cluster's first port, its number of nodes and its members' indexes are saved.
 const PORT_FILE: &str = "http-port";
 const NODES_FILE: &str = "node-count";
-const MEMBERS_FILE: &str = "members";
+const MEMBERS_FILE: &str = "member-nodes";
 
 /// The parent directory of all nodes, and their ports.
 #[derive(Debug, PartialEq, Eq)]
