@@ -254,6 +254,11 @@ impl AdminOperations {
         self.running().find(|operation| operation.kind.token() == Some(token))
     }
 
+    /// Returns the operation with this token that ended last, if it is still retained.
+    pub(crate) fn ended_by_token(&self, token: u64) -> Option<&EndedOperation> {
+        self.ended().rfind(|record| record.operation.kind.token() == Some(token))
+    }
+
     /// Returns the operation whose restore is running.
     pub fn restoring(&self) -> Option<&AdminOperation> {
         self.running().find(|operation| operation.restore().is_some())

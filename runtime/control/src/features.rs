@@ -101,6 +101,8 @@ pub const SOCKET_HOOKS: FormatLevel = FormatLevel(10);
 pub const FENCES: FormatLevel = FormatLevel(11);
 /// Owners tag the contents of their shards, and the control log records when a backup was stored.
 pub const BACKUP_COMMITS: FormatLevel = FormatLevel(11);
+/// A renewal that arrives after its backup has ended does not start another operation.
+pub const LATE_BACKUP_RENEWALS: FormatLevel = FormatLevel(11);
 
 /// Only its sender can read the status of a message.
 pub const BOUND_MESSAGE_IDS: FormatLevel = FormatLevel(11);

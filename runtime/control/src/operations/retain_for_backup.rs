@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::retain_messages::RetainMessages;
 use crate::admin_operations::{AdminOperation, BACKUPS_MAX, EndReason, OperationError, OperationKind};
+use crate::features;
 use crate::level::FormatLevel;
 use crate::operation::{ApplyContext, AuditSummary, Operation};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -29,6 +30,10 @@ impl Operation for RetainForBackup {
         state: &mut ControlState,
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
+        // Clients treat a rejected renewal as an abort, and would not start over.
+        if state.is_late_renewal(context, self) {
+            return Ok(ControlOutcome::Done);
+        }
         state.track_backup(context, self)?;
         match self.until {
             Some(expiry) => state.backups.insert(self.backup, expiry),
@@ -49,6 +54,18 @@ impl Operation for RetainForBackup {
 }
 
 impl ControlState {
+    /// Returns whether `retain` renews a backup that has ended, and whose client starts each attempt
+    /// explicitly. Only such clients report a directory. After an abort, a renewal is rejected instead.
+    fn is_late_renewal(&self, context: &ApplyContext, retain: &RetainForBackup) -> bool {
+        let is_renewal = retain.until.is_some() && context.last_seen_index.is_none();
+        self.level() >= features::LATE_BACKUP_RENEWALS
+            && is_renewal
+            && self.admin_operations.by_token(retain.backup).is_none()
+            && self.admin_operations.ended_by_token(retain.backup).is_some_and(|record| {
+                record.ending != EndReason::Aborted && record.operation.invocation.directory.is_some()
+            })
+    }
+
     /// Starts, renews or releases the admin operation of a backup.
     fn track_backup(
         &mut self,
@@ -67,11 +84,9 @@ impl ControlState {
             }
             (Some(id), None) => self.operations_mut().forget(id),
             (None, Some(expiry)) => {
-                // A client starts over with the same token after it was superseded, but not after an abort.
-                let last = self
-                    .admin_operations
-                    .ended()
-                    .rfind(|record| record.operation.kind.token() == Some(token));
+                // An older client starts over with the same token after it was superseded, but not after an
+                // abort.
+                let last = self.admin_operations.ended_by_token(token);
                 if let Some(record) = last.filter(|record| record.ending == EndReason::Aborted) {
                     return Err(OperationError::Stale {
                         id: record.operation.id,

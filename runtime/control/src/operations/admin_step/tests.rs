@@ -82,10 +82,20 @@ impl OperationLog {
             let names = BTreeMap::from([(name(), SavedWorkloadState::Rows)]);
             let steps = [
                 AdminStep::Abort { operation: id }.into(),
+                AdminStep::Complete { operation: id }.into(),
+                AdminStep::Expire { operation: id }.into(),
                 AdminStep::RestoreConverted { operation: id, backup: BACKUP, names }.into(),
                 restore(RestoreChange::End { restore: id }),
             ];
             candidates.extend(steps.map(|step| (step, Some(id))));
+        }
+        if self.state.level() >= features::LATE_BACKUP_RENEWALS {
+            let table = &self.state.admin_operations;
+            let operations = table.running().chain(table.ended().map(|record| &record.operation));
+            for backup in operations.filter(|operation| operation.invocation.directory.is_some()) {
+                let renewal = ControlCommand::RetainForBackup(retain(backup.kind.token().unwrap()));
+                candidates.push((renewal, Some(backup.id)));
+            }
         }
         candidates
     }
@@ -160,8 +170,33 @@ fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
 
 #[test]
 fn invariants_hold_on_all_short_sequences() {
-    let log = OperationLog::new(features::OPERATIONS);
-    assert!(explore(&log, log.index + 1, 5) > 5_000);
+    for level in [features::OPERATIONS, features::LATE_BACKUP_RENEWALS] {
+        let log = OperationLog::new(level);
+        assert!(explore(&log, log.index + 1, 5) > 5_000);
+    }
+}
+
+/// Level 10 must apply the entry as 0.1.0 does, and an older client needs its retention at every level.
+#[test]
+fn renewal_restarts_backup_only_for_older_clusters_and_clients() {
+    for (level, directory, restarts) in [
+        (features::OPERATIONS, Some("backup"), true),
+        (features::LATE_BACKUP_RENEWALS, None, true),
+        (features::LATE_BACKUP_RENEWALS, Some("backup"), false),
+    ] {
+        let mut log = OperationLog::new(level);
+        let invocation = Invocation { directory: directory.map(Into::into), ..Invocation::default() };
+        let first = FirstStep::Backup(retain(9));
+        log.apply(AdminStep::Begin { since: log.index, invocation, first }.into()).unwrap();
+        log.apply(ControlCommand::DeleteState(DeleteState { name: NAME.into() })).unwrap();
+        log.apply(ControlCommand::RetainForBackup(retain(9))).unwrap();
+        assert_eq!(log.state.admin_operations.by_token(9).is_some(), restarts);
+        assert_eq!(log.state.messages_retained_until() > 0, restarts);
+
+        // The CLI of 0.1.0 starts its next attempt with the same token.
+        log.apply(begin(log.index, FirstStep::Backup(retain(9)))).unwrap();
+        assert!(log.state.admin_operations.by_token(9).is_some());
+    }
 }
 
 #[test]

@@ -119,6 +119,23 @@ fn delayed_restore_is_not_repeated() {
 }
 
 #[test]
+fn late_renewal_starts_no_backup() {
+    with_shop(|cluster| {
+        let monday = back_up(cluster, "monday")?;
+        let tuesday = directory(cluster, "tuesday");
+        let mut backup = hold(cluster, &["backup", &tuesday], "POST /v1/admin/backup/messages")?;
+        cluster.cli(&["restore", &monday, "--workload", "shop"])?;
+        backup.send()?;
+        backup.receive()?;
+        let running = running_operations(cluster)?;
+        ensure!(running.is_empty(), "{running:?}");
+        let (code, stderr) = release(backup)?;
+        ensure!(code == Some(0) && stderr.contains("starting over"), "{stderr}");
+        Ok(())
+    });
+}
+
+#[test]
 fn restore_rejects_concurrent_deploy() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
