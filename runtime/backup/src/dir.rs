@@ -8,9 +8,9 @@
 //!
 //! State and configuration contain workload secrets, so only the owner can read the directory.
 
-use std::fs::{self, DirBuilder, File, OpenOptions, Permissions, TryLockError};
+use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, Read, Write};
-use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt, PermissionsExt};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
@@ -20,6 +20,7 @@ use shardloom_protocol::shard_file::{ShardFileDecoder, ShardFileHeader, ShardFil
 
 use crate::bucket_url::is_url;
 use crate::checksum;
+use crate::dir_handle::{DIRECTORY_MODE, DirHandle};
 use crate::files::{BackupFiles, RowSink};
 use crate::manifest::{BackupManifest, FileEntry, PARTIAL_FORMAT, ShardEntry, check_format};
 
@@ -27,16 +28,12 @@ const MANIFEST: &str = "manifest.json";
 const MANIFEST_UNFINISHED: &str = "manifest.json.unfinished";
 /// The read buffer size.
 const READ_BYTES: usize = 64 << 10;
-/// Owner-only access to directories.
-const DIRECTORY_MODE: u32 = 0o700;
-/// Owner-only access to files.
-const FILE_MODE: u32 = 0o600;
 
 #[derive(Debug)]
 pub struct BackupDir {
     path: PathBuf,
-    /// Held while a command writes the backup.
-    lock: Option<File>,
+    /// Locked while a command writes the backup.
+    handle: DirHandle,
 }
 
 impl BackupDir {
@@ -58,13 +55,11 @@ impl BackupDir {
         let is_empty = fs::read_dir(path).with_context(|| display_path.to_string())?.next().is_none();
         ensure!(is_empty, "{display_path} is not empty; use a new directory for each backup");
         for part in ["shards", "components"] {
-            let mut builder = DirBuilder::new();
-            let create_result = builder.recursive(true).mode(DIRECTORY_MODE).create(path.join(part));
-            create_result.with_context(|| display_path.to_string())?;
+            directory.handle.create_dir(part).with_context(|| display_path.to_string())?;
         }
         // An existing directory may belong to another user, or be on a file system without permissions. Its
         // contents are protected either way.
-        let _ = fs::set_permissions(path, Permissions::from_mode(DIRECTORY_MODE));
+        let _ = directory.handle.as_file().set_permissions(Permissions::from_mode(DIRECTORY_MODE));
         Ok(directory)
     }
 
@@ -75,22 +70,33 @@ impl BackupDir {
 
     /// Locks an existing directory for writing. Fails if another command is writing to it.
     pub fn lock(path: &Path) -> anyhow::Result<BackupDir> {
-        let lock = File::open(path).with_context(|| path.display().to_string())?;
+        let handle = DirHandle::new(path).with_context(|| path.display().to_string())?;
         // Other errors mean that the file system has no locks.
-        let is_locked = matches!(lock.try_lock(), Err(TryLockError::WouldBlock));
+        let is_locked = matches!(handle.as_file().try_lock(), Err(TryLockError::WouldBlock));
         ensure!(!is_locked, "another command is writing to {}", path.display());
-        Ok(BackupDir { path: path.to_owned(), lock: Some(lock) })
+        Ok(BackupDir { path: path.to_owned(), handle })
+    }
+
+    /// Fails if the directory is no longer at its path.
+    pub fn ensure_in_place(&self) -> anyhow::Result<()> {
+        let display_path = self.path.display();
+        ensure!(
+            self.handle.is_at(&self.path).with_context(|| display_path.to_string())?,
+            "{display_path} was moved or deleted while this command was using it; nothing that is now at that \
+             path was changed"
+        );
+        Ok(())
     }
 
     /// Returns whether a backup was started here and not finished.
     pub fn is_unfinished(&self) -> bool {
-        self.path.join("shards").is_dir() && !self.path.join(MANIFEST).exists()
+        self.handle.contains("shards/") && !self.handle.contains(MANIFEST)
     }
 
     /// Removes the empty subdirectories that [`BackupDir::create`] made, so that the path can be used again.
     pub fn discard(self) {
         for part in ["shards", "components"] {
-            let _ = fs::remove_dir(self.path.join(part));
+            let _ = self.handle.remove_dir(part);
         }
     }
 
@@ -102,9 +108,10 @@ impl BackupDir {
             "{} is not a readable directory; specify a directory written by `shardloom backup`",
             path.display()
         );
+        let handle = DirHandle::new(path).with_context(|| path.display().to_string())?;
         let manifest = path.join(MANIFEST);
         let mut bytes = Vec::new();
-        match File::open(&manifest) {
+        match handle.open(MANIFEST) {
             // There is no size limit: every backup that was written must be readable.
             Ok(mut file) => file.read_to_end(&mut bytes)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(
@@ -120,7 +127,7 @@ impl BackupDir {
         checksum::verify(&bytes, &parsed_manifest.written_by).with_context(read_error)?;
         parsed_manifest.validate().with_context(read_error)?;
         Ok((
-            BackupDir { path: path.to_owned(), lock: None },
+            BackupDir { path: path.to_owned(), handle },
             parsed_manifest,
             Digest(Sha256::digest(&bytes).into()),
         ))
@@ -141,7 +148,10 @@ impl BackupDir {
         let is_inside =
             Path::new(file).components().all(|part| matches!(part, std::path::Component::Normal(_)));
         ensure!(is_inside, "invalid path {file:?}: files must be inside the backup directory");
-        File::open(self.path.join(file)).with_context(|| file.to_owned())
+        self.handle.open(file).or_else(|error| {
+            self.ensure_in_place()?;
+            Err(error).with_context(|| file.to_owned())
+        })
     }
 
     /// Writes a file with `fill` and syncs it. Replaces any file left by an earlier attempt.
@@ -150,7 +160,8 @@ impl BackupDir {
         file: String,
         fill: impl FnOnce(&mut HashingWriter<File>) -> anyhow::Result<T>,
     ) -> anyhow::Result<(FileEntry, T)> {
-        let mut writer = HashingWriter::new(create(&self.path.join(&file)).with_context(|| file.clone())?);
+        self.ensure_in_place()?;
+        let mut writer = HashingWriter::new(self.handle.create(&file).with_context(|| file.clone())?);
         let fill_output = fill(&mut writer)?;
         writer.inner.sync_all().with_context(|| file.clone())?;
         let (bytes, sha256) = writer.finalize();
@@ -159,12 +170,12 @@ impl BackupDir {
 
     /// Replaces the file `to` with the file `from`.
     pub fn rename(&self, from: &str, to: &str) -> anyhow::Result<()> {
-        fs::rename(self.path.join(from), self.path.join(to)).with_context(|| to.to_owned())
+        self.handle.rename(from, to).with_context(|| to.to_owned())
     }
 
     /// Removes a partially written file, if it exists.
     pub fn remove(&self, file: &str) -> anyhow::Result<()> {
-        match fs::remove_file(self.path.join(file)) {
+        match self.handle.remove_file(file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(error).with_context(|| file.to_owned())
             }
@@ -174,16 +185,21 @@ impl BackupDir {
 
     /// Writes the manifest, which completes the backup.
     pub fn write_manifest(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
-        for part in ["shards", "components"] {
-            File::open(self.path.join(part))?.sync_all()?;
+        self.ensure_in_place()?;
+        let mut entries = manifest.shards.iter().map(|shard| &shard.file).chain(&manifest.components);
+        if let Some(FileEntry { file, .. }) = entries.find(|entry| !self.handle.contains(&entry.file)) {
+            bail!("{} was deleted while the backup ran; create a new backup", self.path.join(file).display());
         }
-        let unfinished_path = self.path.join(MANIFEST_UNFINISHED);
-        let mut file = create(&unfinished_path)?;
+        for part in ["shards", "components"] {
+            self.handle.open(part)?.sync_all()?;
+        }
+        let mut file = self.handle.create(MANIFEST_UNFINISHED)?;
         file.write_all(&checksum::add(&serde_json::to_vec_pretty(manifest)?))?;
         file.sync_all()?;
-        fs::rename(unfinished_path, self.path.join(MANIFEST))?;
-        File::open(&self.path)?.sync_all()?;
-        Ok(())
+        self.handle.rename(MANIFEST_UNFINISHED, MANIFEST)?;
+        self.handle.as_file().sync_all()?;
+        // The command reports the path as the location of this backup.
+        self.ensure_in_place()
     }
 
     /// Verifies a file's size and checksum.
@@ -222,17 +238,10 @@ impl BackupFiles for BackupDir {
     }
 }
 
-/// Creates or truncates a file.
-fn create(path: &Path) -> io::Result<File> {
-    OpenOptions::new().write(true).create(true).truncate(true).mode(FILE_MODE).open(path)
-}
-
 impl Drop for BackupDir {
     fn drop(&mut self) {
         // A starting child process shares the descriptor, so closing it may not release the lock.
-        if let Some(lock) = &self.lock {
-            let _ = lock.unlock();
-        }
+        let _ = self.handle.as_file().unlock();
     }
 }
 
@@ -318,6 +327,7 @@ impl<W: Write> Write for HashingWriter<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::dir_handle::FILE_MODE;
 
     #[test]
     fn manifest_completes_backup_and_prevents_reuse() {
@@ -337,6 +347,88 @@ mod tests {
         drop(directory);
         let error = BackupDir::create(&path).unwrap_err().to_string();
         assert!(error.contains("is not empty"), "{error}");
+    }
+
+    /// Replaces the directory before each step of a backup, and runs all remaining steps.
+    #[test]
+    fn backup_at_reused_path_is_never_changed() {
+        type Step<'a> = &'a dyn Fn(&BackupDir) -> anyhow::Result<()>;
+        let write = |directory: &BackupDir, file: &str, text: &str| {
+            directory.write(file.to_owned(), |file| Ok(file.write_all(text.as_bytes())?)).map(drop)
+        };
+        let finish = |directory: &BackupDir, cluster: &str| {
+            directory.write_manifest(&BackupManifest::new(cluster.into(), 0, 1))
+        };
+        let steps: [Step<'_>; 5] = [
+            &|directory| write(directory, "shards/a", "old"),
+            &|directory| directory.rename("shards/a", "shards/b"),
+            &|directory| write(directory, "shards/a", "old"),
+            &|directory| directory.remove("shards/b"),
+            &|directory| finish(directory, "old"),
+        ];
+        for (done, is_deleted) in (0..steps.len()).flat_map(|done| [(done, false), (done, true)]) {
+            let root = tempfile::tempdir().unwrap();
+            let path = root.path().join("backup");
+            let old = BackupDir::create(&path).unwrap();
+            steps[..done].iter().for_each(|step| step(&old).unwrap());
+            match is_deleted {
+                true => fs::remove_dir_all(&path).unwrap(),
+                false => fs::rename(&path, root.path().join("moved")).unwrap(),
+            }
+            let new = BackupDir::create(&path).unwrap();
+            write(&new, "shards/a", "new a").unwrap();
+            write(&new, "shards/b", "new b").unwrap();
+            finish(&new, "new").unwrap();
+
+            let mut results: Vec<_> = steps[done..].iter().map(|step| step(&old)).collect();
+            let error = results.pop().unwrap().unwrap_err().to_string();
+            assert!(error.contains("was moved or deleted"), "{error}");
+            old.discard();
+            let read = |file| fs::read_to_string(path.join(file)).unwrap();
+            assert_eq!(["shards/a", "shards/b"].map(read), ["new a", "new b"]);
+            assert!(path.join("components").exists());
+            assert_eq!(BackupDir::open(&path).unwrap().1.cluster, "new");
+        }
+    }
+
+    #[test]
+    fn reader_keeps_the_backup_that_it_opened() {
+        let root = tempfile::tempdir().unwrap();
+        let path = root.path().join("backup");
+        let save = |text: &str| {
+            let directory = BackupDir::create(&path).unwrap();
+            let fill = |file: &mut HashingWriter<File>| Ok(file.write_all(text.as_bytes())?);
+            let (entry, ()) = directory.write(BackupDir::shard_file(0), fill).unwrap();
+            directory.write_manifest(&BackupManifest::new("c".into(), 0, 1)).unwrap();
+            entry
+        };
+        let entry = save("monday");
+        let (reader, ..) = BackupDir::open(&path).unwrap();
+        fs::rename(&path, root.path().join("moved")).unwrap();
+        save("tuesday");
+        reader.check(&entry).unwrap();
+        fs::remove_dir_all(root.path().join("moved")).unwrap();
+        let error = reader.check(&entry).unwrap_err().to_string();
+        assert!(error.contains("was moved or deleted"), "{error}");
+    }
+
+    #[test]
+    fn backup_with_deleted_file_is_not_completed() {
+        let root = tempfile::tempdir().unwrap();
+        let directory = BackupDir::create(root.path()).unwrap();
+        let write = |file: String| directory.write(file, |_| Ok(())).unwrap().0;
+        let mut manifest = BackupManifest::new("c".into(), 1, 1);
+        let (shard, component) = (BackupDir::shard_file(0), BackupDir::component_file(&Digest([1; 32])));
+        let file = write(shard.clone());
+        manifest.shards.push(ShardEntry { shard: 0, file, rows: 0, stamp: 0, position: 0, etag: None });
+        manifest.components.push(write(component.clone()));
+        for file in [shard, component] {
+            directory.remove(&file).unwrap();
+            let error = directory.write_manifest(&manifest).unwrap_err().to_string();
+            assert!(error.contains(&format!("{file} was deleted")) && directory.is_unfinished(), "{error}");
+            write(file);
+        }
+        directory.write_manifest(&manifest).unwrap();
     }
 
     #[test]

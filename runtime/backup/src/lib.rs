@@ -15,6 +15,7 @@ pub mod bucket;
 pub mod bucket_url;
 mod checksum;
 pub mod dir;
+mod dir_handle;
 pub mod files;
 pub mod manifest;
 pub mod parallel;

@@ -40,6 +40,16 @@ pub(crate) fn invocation(
     known_operations.index.map(|since| Invocation { since, directory, options })
 }
 
+/// Explains how to end an operation whose directory is lost, and what that does to the state.
+pub(crate) fn lost_directory_advice(operation: &AdminOperation) -> String {
+    let effect = match operation.replaces_state {
+        true => "leaves its workloads without state",
+        false => "changes no state unless the operation continues first",
+    };
+    let id = operation.summary.id;
+    format!("If the directory is lost, run `shardloom operations abort {id}`, which {effect}")
+}
+
 /// Returns a random token that JSON parsers with 53-bit integers read exactly.
 pub(crate) fn random_token() -> anyhow::Result<u64> {
     Ok(getrandom::u64().map_err(|error| anyhow::anyhow!("cannot generate a random number: {error}"))? >> 11)

@@ -116,8 +116,9 @@ fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>)
     ensure!(
         is_url(&directory) || directory.is_dir(),
         "{} is not a directory on this machine; specify the backup directory of operation {id} with \
-         --directory",
-        directory.display()
+         --directory. {}",
+        directory.display(),
+        operation_client::lost_directory_advice(operation)
     );
     check_directory(operation, &directory)?;
     let mut arguments: Vec<OsString> = operation.options.iter().map(OsString::from).collect();

@@ -136,6 +136,22 @@ fn late_renewal_starts_no_backup() {
 }
 
 #[test]
+fn suspended_backup_spares_its_replacement() {
+    with_shop(|cluster| {
+        let monday = directory(cluster, "monday");
+        let suspended = hold(cluster, &["backup", &monday], "POST /v1/admin/backup/messages")?;
+        std::fs::remove_dir_all(&monday)?;
+        script(cluster, "set ada 6")?;
+        back_up(cluster, "monday")?;
+        let (code, stderr) = release(suspended)?;
+        ensure!(code == Some(1) && stderr.contains("was moved or deleted"), "{stderr}");
+        script(cluster, "set ada 7")?;
+        cluster.cli(&["restore", &monday, "--workload", "shop"])?;
+        expect_value(cluster, "6")
+    });
+}
+
+#[test]
 fn restore_rejects_concurrent_deploy() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;

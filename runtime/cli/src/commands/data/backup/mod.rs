@@ -201,7 +201,11 @@ pub(crate) fn resume(
         ConversionPlan::read(path).is_none(),
         "this backup is a step of `to-objects`: resume that operation"
     );
-    ensure!(directory.is_unfinished(), "{display_path} does not contain an interrupted backup");
+    ensure!(
+        directory.is_unfinished(),
+        "{display_path} does not contain an interrupted backup. {}",
+        operation_client::lost_directory_advice(operation)
+    );
     operation_client::abort(client, operation.summary.id)?;
     write_to_directory(global, client, &directory, coverage)
 }

@@ -173,6 +173,8 @@ impl ToObjects {
             )?;
         }
         let backup = VerifiedBackup::open(&self.directory, None)?;
+        // Another backup at this path would replace the workload's state with the wrong rows.
+        directory.ensure_in_place()?;
         let (version, rows) = self.restore_converted(client, &backup, operation, replaces_state)?;
         ConversionPlan::remove(&directory)?;
         // The last step of an operation resumes the timers itself.
@@ -180,11 +182,17 @@ impl ToObjects {
             client.request(&timers::RESUME, name, &(), &(), LONG_TIMEOUT)?;
         }
         let follow_up = backup.follow_up(client, &BTreeMap::from([(name.clone(), SavedWorkloadState::Rows)]));
+        let location = match directory.ensure_in_place() {
+            Ok(()) => self.directory.display().to_string(),
+            Err(_) => format!(
+                "the directory that was at {} until it was moved or deleted",
+                self.directory.display()
+            ),
+        };
         global.output().print(&json!({ "name": name, "version": version, "rows": rows, "paused": follow_up.paused }), || {
             format!(
                 "converted {name} to object scope as version {version}. Use --state-scope object in future \
-                 deploys. The original state is backed up in {}{}",
-                self.directory.display(),
+                 deploys. The original state is backed up in {location}{}",
                 follow_up.instructions()
             )
         })
@@ -209,9 +217,8 @@ impl ToObjects {
             _ => false,
         };
         let Some(plan) = plan.filter(|_| is_resumed) else {
-            let Some(OperationSummary { id, kind, .. }) = holder.map(|holder| &holder.summary) else {
-                return Ok(None);
-            };
+            let Some(holder) = holder else { return Ok(None) };
+            let OperationSummary { id, kind, .. } = &holder.summary;
             ensure!(
                 !self.check,
                 "{} cannot be checked while operation {id} ({kind}) locks it. Wait for it to finish. If it \
@@ -219,11 +226,11 @@ impl ToObjects {
                 self.name
             );
             bail!(
-                "{} is locked by operation {id} ({kind}), which was not started with this directory. Wait \
-                 for it to finish, or resume it with its own directory. Keep that directory: it may hold \
-                 the only complete copy of the state. If it is lost, run `shardloom operations abort {id}`, \
-                 which may leave the workload without state",
-                self.name
+                "{} is locked by operation {id} ({kind}), whose files are not in this directory. Wait for \
+                 it to finish, or resume it with its own directory. Keep that directory: it may hold the \
+                 only complete copy of the state. {}",
+                self.name,
+                operation_client::lost_directory_advice(holder)
             );
         };
         let holder = holder.filter(|_| plan.token.is_some());
