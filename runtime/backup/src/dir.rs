@@ -77,13 +77,12 @@ impl BackupDir {
         Ok(BackupDir { path: path.to_owned(), handle })
     }
 
-    /// Fails if the directory is no longer at its path.
+    /// Fails unless the path refers to the open directory.
     pub fn ensure_in_place(&self) -> anyhow::Result<()> {
         let display_path = self.path.display();
         ensure!(
             self.handle.is_at(&self.path).with_context(|| display_path.to_string())?,
-            "{display_path} was moved or deleted while this command was using it; nothing that is now at that \
-             path was changed"
+            "{display_path} was moved or deleted while in use; any other backup at that path is unaffected"
         );
         Ok(())
     }

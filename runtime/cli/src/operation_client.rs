@@ -44,7 +44,7 @@ pub(crate) fn invocation(
 pub(crate) fn lost_directory_advice(operation: &AdminOperation) -> String {
     let effect = match operation.replaces_state {
         true => "leaves its workloads without state",
-        false => "changes no state unless the operation continues first",
+        false => "deletes no state in the current phase",
     };
     let id = operation.summary.id;
     format!("If the directory is lost, run `shardloom operations abort {id}`, which {effect}")

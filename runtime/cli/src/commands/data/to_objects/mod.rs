@@ -226,7 +226,7 @@ impl ToObjects {
                 self.name
             );
             bail!(
-                "{} is locked by operation {id} ({kind}), whose files are not in this directory. Wait for \
+                "{} is locked by operation {id} ({kind}), which this command cannot resume. Wait for \
                  it to finish, or resume it with its own directory. Keep that directory: it may hold the \
                  only complete copy of the state. {}",
                 self.name,
