@@ -44,16 +44,25 @@ describe("operating Durable Objects", () => {
     await assert.rejects(deployment.keyOf("store/a"), /must start with a class of this version: Store\//);
   });
 
-  it("rejects a name in place of a key", async (t) => {
+  it("rejects a name or a mistyped key", async (t) => {
     await run("ada", ["put", "price", "number"]);
     const key = await deployment.keyOf("Store/ada");
+    const time = new Date().toISOString();
     const directory = mkdtempSync(join(tmpdir(), "shardloom-export-"));
     t.after(() => rmSync(directory, { recursive: true }));
     const [file, backup] = [join(directory, "ada.db"), join(directory, "backup")];
     await cluster.command("sql", WORKLOAD, key, "--export", file);
     await cluster.command("backup", backup);
     const objects = await cluster.command("objects", WORKLOAD);
-    for (const name of ["ada", "Store/ada"]) {
+    const migration = join(directory, "0001.sql");
+    writeFileSync(migration, "CREATE TABLE notes (text);");
+    const mistakes = [
+      ["ada", /call sequences-objects Store\/ada --method key/],
+      ["Store/ada", /call sequences-objects Store\/ada --method key/],
+      [key.toLowerCase(), new RegExp(`belongs to ${key}`)],
+      [key.slice(0, -1) + (key.endsWith("0") ? "1" : "0"), /its ID is mistyped.*`shardloom objects /],
+    ];
+    for (const [name, advice] of mistakes) {
       const commands = [
         ["sql", WORKLOAD, name, "SELECT * FROM _cf_KV"],
         ["sql", WORKLOAD, name, "--write", "CREATE TABLE notes (text)"],
@@ -61,8 +70,19 @@ describe("operating Durable Objects", () => {
         ["restore", backup, "--workload", WORKLOAD, "--key", name],
         ["restore", backup, "--workload", WORKLOAD, "--key", key, "--as", name],
         ["erase", WORKLOAD, name, "--yes"],
+        ["sql", WORKLOAD, name, "--migrate", migration],
+        ["state", WORKLOAD, name],
+        ["state", WORKLOAD, name, "--set", "note=1"],
+        ["state", WORKLOAD, name, "--backup", backup],
+        ["state", WORKLOAD, name, "--at", time],
+        ["sql", WORKLOAD, name, "--export", join(directory, "copy.db")],
+        ["sql", WORKLOAD, name, "--mark-applied", "0"],
+        ["history", WORKLOAD, name],
+        ["timers", WORKLOAD, name, "--run", "alarm"],
+        ["timers", WORKLOAD, name],
+        ["timers", WORKLOAD, name, "--retry-all"],
       ];
-      for (const words of commands) await assert.rejects(cluster.command(...words), /call sequences-objects Store\/ada --method key/, words.join(" "));
+      for (const words of commands) await assert.rejects(cluster.command(...words), advice, words.join(" "));
     }
     assert.equal(await cluster.command("objects", WORKLOAD), objects);
     await assert.rejects(cluster.command("restore", backup, "--workload", "sequences", "--key", key), /its objects are in sequences-objects/);

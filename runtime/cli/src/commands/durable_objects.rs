@@ -1,10 +1,13 @@
 //! The classes and keys of the workload that runs a Wrangler project's Durable Objects.
 
 use anyhow::bail;
+use shardloom_api::Code;
 use shardloom_api::workloads::LIST;
+use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::WorkloadSpec;
 
-use crate::client::Client;
+use crate::client::{Client, ClientError};
+use crate::global::Global;
 use crate::shell::quote;
 
 /// The configuration value in which the build of a Wrangler project lists its classes, including deleted
@@ -12,6 +15,8 @@ use crate::shell::quote;
 const CLASSES_SETTING: &str = "SHARDLOOM_CLASSES";
 /// The number of hexadecimal digits in an object's ID.
 const ID_DIGITS: usize = 64;
+/// The number of digits before an ID's checksum. The format is defined in the SDK's `cloudflare/id.js`.
+const UNIQUE_DIGITS: usize = 56;
 
 /// Returns the Durable Object classes of `old` that `new` lacks.
 pub(super) fn lost_classes<'a>(old: &'a WorkloadSpec, new: &WorkloadSpec) -> impl Iterator<Item = &'a str> {
@@ -22,11 +27,12 @@ pub(super) fn has_classes(spec: &WorkloadSpec) -> bool {
     classes(spec).next().is_some()
 }
 
-/// Fails if `workload` runs Durable Objects, and `key` has a name in place of an ID. The Worker could never
-/// reach data under that key.
+/// Fails if `workload` runs Durable Objects, and the Worker could never reach `key`: it has a name in place
+/// of an ID, or is mistyped.
+///
+/// This costs a request. Call it before a write, and after a read that found nothing.
 pub(super) fn check_key(client: &Client, workload: &str, key: &str) -> anyhow::Result<()> {
-    let is_id = |id: &str| id.len() == ID_DIGITS && id.bytes().all(|byte| byte.is_ascii_hexdigit());
-    if key.split_once('/').is_some_and(|(_, id)| is_id(id)) {
+    if is_object_key(key) {
         return Ok(());
     }
     // The command's own request reports an unreachable cluster or a rejected token.
@@ -35,6 +41,16 @@ pub(super) fn check_key(client: &Client, workload: &str, key: &str) -> anyhow::R
     let classes = Vec::from_iter(found.into_iter().flat_map(|found| classes(&found.spec)));
     let name = match (&classes[..], key.split_once('/')) {
         ([], _) => return Ok(()),
+        _ if let Some(correct) = correct_key(&classes, key) => {
+            bail!(
+                "{key:?} is not the key of a Durable Object; nothing was changed. Its ID belongs to {correct}"
+            )
+        }
+        // The method `key` would take this ID for a name, and return the key of another object.
+        _ if resembles_id(key) => bail!(
+            "{key:?} is not the key of a Durable Object: its ID is mistyped or belongs to an unknown class. \
+             Nothing was changed. To list the keys, run `shardloom objects {workload}`"
+        ),
         (_, Some((class, _))) if classes.contains(&class) => key.to_owned(),
         ([class], None) => format!("{class}/{key}"),
         _ => "CLASS/NAME".to_owned(),
@@ -46,6 +62,76 @@ pub(super) fn check_key(client: &Client, workload: &str, key: &str) -> anyhow::R
     )
 }
 
+/// Replaces the error of a request for one object if the key is at fault.
+pub(super) fn explain_failure(
+    global: &Global,
+    workload: &str,
+    key: &str,
+    error: anyhow::Error,
+) -> anyhow::Error {
+    let may_be_missing = match error.downcast_ref() {
+        Some(ClientError::Rejected { problem, .. }) => problem.is(Code::NotFound),
+        other => other.is_none(),
+    };
+    // A backup can be read without a cluster.
+    let client = global.client().ok().filter(|_| may_be_missing);
+    client.and_then(|client| check_key(&client, workload, key).err()).unwrap_or(error)
+}
+
+fn is_object_key(key: &str) -> bool {
+    let Some((class, id)) = key.split_once('/') else { return false };
+    let Some((unique, checksum)) = id.split_at_checked(UNIQUE_DIGITS) else { return false };
+    let digest = Digest::compute(format!("{class}/{unique}").as_bytes());
+    id.len() == ID_DIGITS && digest.to_string().starts_with(checksum)
+}
+
+/// Returns whether a key ends in most of an ID. UUIDs and SHA-1 digests, which are common names, are shorter.
+fn resembles_id(key: &str) -> bool {
+    let id = key.split_once('/').map_or(key, |(_, id)| id);
+    id.bytes().filter(u8::is_ascii_hexdigit).count() >= ID_DIGITS * 3 / 4
+}
+
+/// Returns the key for a valid ID that has the wrong class, no class, uppercase digits or surrounding spaces.
+fn correct_key(classes: &[&str], key: &str) -> Option<String> {
+    let id = key.rsplit('/').next()?.trim().to_ascii_lowercase();
+    classes.iter().map(|class| format!("{class}/{id}")).find(|key| is_object_key(key))
+}
+
 fn classes(spec: &WorkloadSpec) -> impl Iterator<Item = &str> {
     spec.config.get(CLASSES_SETTING).into_iter().flat_map(|list| list.split(','))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The key of the name `lobby`.
+    const KEY: &str = "Room/d4bd0706ef6d56dfd51913e471d7c975dbef7465d3f7c8e20acb5c478dfe12da";
+
+    #[test]
+    fn every_single_typo_invalidates_a_key() {
+        assert!(is_object_key(KEY));
+        for position in 0..KEY.len() {
+            let (before, after) = KEY.split_at(position);
+            let mut typos = vec![before.to_owned(), format!("{before}{}", &after[1..])];
+            for character in (' '..='~').chain(['é']) {
+                typos.push(format!("{before}{character}{after}"));
+                typos.push(format!("{before}{character}{}", &after[1..]));
+            }
+            for typo in typos {
+                assert_eq!(is_object_key(&typo), typo == KEY, "{typo}");
+            }
+        }
+    }
+
+    #[test]
+    fn valid_id_identifies_its_class() {
+        let classes = ["User", "Room"];
+        for typo in
+            [KEY.replace("Room", "User"), KEY.replace("Room/", ""), KEY.to_uppercase(), format!("{KEY}\r")]
+        {
+            assert_eq!(correct_key(&classes, &typo).as_deref(), Some(KEY));
+        }
+        assert_eq!(correct_key(&classes, "Room/lobby"), None);
+    }
 }

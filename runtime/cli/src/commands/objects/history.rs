@@ -10,6 +10,7 @@ use shardloom_api::workloads::SHOW;
 use super::all_objects;
 use super::list::size_table;
 use crate::client::LONG_TIMEOUT;
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::table::{Align, Table};
 
@@ -58,7 +59,11 @@ impl History {
                 }
             });
         };
-        let mut list = client.request(&POINTS, &workload, &ObjectQuery { key }, &(), LONG_TIMEOUT)?.value;
+        let query = ObjectQuery { key };
+        let mut list = client.request(&POINTS, &workload, &query, &(), LONG_TIMEOUT)?.value;
+        if list.points.is_empty() {
+            durable_objects::check_key(&client, &workload, &query.key)?;
+        }
         list.points.retain(|point| version.is_none_or(|version| point.version == version));
         global.output().print(&serde_json::to_value(&list)?, || {
             let mut table = Table::new(&[

@@ -9,6 +9,7 @@ use shardloom_objects::sql_pages::{self, Head};
 
 use crate::client::{ClientError, LONG_TIMEOUT};
 use crate::commands::data::restore::past::{PastFlags, undo_hint};
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::shell::{next_page_hint, quote};
 use crate::table::{Align, Table, truncate};
@@ -80,6 +81,9 @@ impl State {
             }
             response => response?,
         };
+        if response.value.rows.is_empty() && response.value.database.is_none() {
+            durable_objects::check_key(&client, &self.workload, &self.key)?;
+        }
         global.output().print(&response.json, || self.describe(&response.value))
     }
 
@@ -141,7 +145,9 @@ impl State {
         let set = self.set.iter().map(|(key, value)| row(key.clone(), Some(value.clone())));
         let deletions = self.delete.iter().map(|key| row(key.clone(), None));
         let request = RowPatch { key: self.key.clone(), changes: set.chain(deletions).collect() };
-        let response = global.client()?.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
+        let client = global.client()?;
+        durable_objects::check_key(&client, &self.workload, &self.key)?;
+        let response = client.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
         global.output().print(&response.json, || {
             format!(
                 "changed {} row(s)\n{}",

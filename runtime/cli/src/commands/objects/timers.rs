@@ -12,6 +12,7 @@ use super::dead_letters::{self, warn_if_paused};
 use super::listing::{self, ListItem, Page};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::commands::deployment::gateway_links::GatewayLinks;
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::table::{Align, Table};
@@ -124,7 +125,10 @@ impl Timers {
         if let (Some((name, action, past_tense)), Some(key)) = (change, &self.key) {
             let change = TimerChange { key: key.clone(), name: name.clone(), act: action, given_up: false };
             let client = global.client()?;
-            let changed = client.request(&CHANGE, &self.workload, &(), &change, LONG_TIMEOUT)?;
+            let changed =
+                client.request(&CHANGE, &self.workload, &(), &change, LONG_TIMEOUT).map_err(|error| {
+                    durable_objects::explain_failure(global, &self.workload, key, error.into())
+                })?;
             if action == Act::Run {
                 warn_if_paused(&client, &self.workload);
             }
@@ -138,7 +142,13 @@ impl Timers {
             after_name: cursor_parts.next(),
             limit: Some(self.limit),
         };
-        let response = global.client()?.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
+        let client = global.client()?;
+        let response = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
+        if let Some(key) = &query.key
+            && response.value.timers.is_empty()
+        {
+            durable_objects::check_key(&client, &self.workload, key)?;
+        }
         let unknown_shards = response.value.unknown_shards;
         global.output().print(&response.json, || to_page(response.value).to_text(&self.workload))?;
         output::ensure_complete(unknown_shards)
@@ -149,6 +159,11 @@ impl Timers {
             if self.run_all { (Act::Run, "retrying") } else { (Act::Drop, "deleted") };
         let (client, workload) = (global.client()?, &self.workload);
         let mut all_timers = self.list_dead_letters(&client)?;
+        if let Some(key) = &self.key
+            && all_timers.is_empty()
+        {
+            durable_objects::check_key(&client, workload, key)?;
+        }
         all_timers.retain(|timer| self.run_all || timer.due_unix_ms.is_none());
         if self.drop_all && !all_timers.is_empty() {
             PromptMode::detect(self.yes).guard(&format!(

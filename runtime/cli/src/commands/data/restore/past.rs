@@ -18,6 +18,7 @@ use shardloom_protocol::shard_file::StateRow;
 use super::saved_object;
 use super::selector::ObjectSelector;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::row_file::RowFile;
 use crate::shard_work::with_retry_if;
@@ -97,6 +98,7 @@ impl PastFlags {
         let mut file = RowFile::create()?;
         let prefix = object::prefix(key);
         let mut store = |row: StateRow| file.insert([&prefix[..], &row.key].concat().into(), &row.value);
+        let explain = |error| durable_objects::explain_failure(global, workload, key, error);
         let (unix_ms, history, source) = if let Some(location) = &self.backup {
             // A backup can be read without a cluster.
             let cluster = global
@@ -105,7 +107,8 @@ impl PastFlags {
                 .ok()
                 .map(|status| status.value.cluster_id);
             let object = ObjectSelector { workload, key, unix_ms: self.unix_ms() };
-            let backup = saved_object::read_state(object, location, cluster.as_deref(), &mut store)?;
+            let backup = saved_object::read_state(object, location, cluster.as_deref(), &mut store)
+                .map_err(explain)?;
             let origin = if cluster.is_some_and(|cluster| cluster != backup.manifest.cluster) {
                 " of another cluster"
             } else {
@@ -118,10 +121,14 @@ impl PastFlags {
             )
         } else {
             let moment = self.moment().context("pass --at, --before-version, --point or --backup")?;
+            let client = global.client()?;
             let spinner = progress::spinner("reading the object's history");
-            let result = download(&global.client()?, workload, key, moment, &mut store);
+            let result = download(&client, workload, key, moment, &mut store);
             spinner.finish_and_clear();
-            let (unix_ms, history) = result?;
+            let (unix_ms, history) = result.map_err(explain)?;
+            if file.keys(&[], None).next().is_none() {
+                durable_objects::check_key(&client, workload, key)?;
+            }
             let note = if self.at.is_some() {
                 ". It lacks any writes between that time and the requested one. `shardloom history` may \
                  list a nearer --point"

@@ -11,6 +11,7 @@ use shardloom_objects::sql_pages::PAGE_BYTES;
 
 use super::file_header;
 use crate::client::{ClientError, OutgoingRequest};
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::progress;
 
@@ -29,7 +30,10 @@ pub(super) fn download(global: &Global, workload: &str, key: &str, file: &mut Fi
             None => "the response is not a complete SQLite file".to_owned(),
         },
         Err(ClientError::Lost { reason, .. }) => reason,
-        Err(error) => return Err(super::explain(error, "").into()),
+        Err(error) => {
+            let error = super::explain(error, "").into();
+            return Err(durable_objects::explain_failure(global, workload, key, error));
+        }
     };
     bail!("the export was interrupted, and nothing was written ({reason}); run the command again")
 }

@@ -6,6 +6,7 @@ use shardloom_host::sql::mark_applied_script;
 
 use super::explain;
 use crate::client::LONG_TIMEOUT;
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::output;
 
@@ -16,7 +17,8 @@ pub(super) fn mark_applied(global: &Global, workload: &str, key: String, count: 
     };
     // Read first, because a write would create a database for a mistyped key.
     let read = SqlRequest { key, ..SqlRequest::default() };
-    execute(&read)?;
+    execute(&read)
+        .map_err(|error| durable_objects::explain_failure(global, workload, &read.key, error.into()))?;
     let write = SqlRequest { statement: Some(mark_applied_script(count)), write: true, ..read };
     let changes = execute(&write)?.value.changes;
     let later = format!("FROM _shardloom_migrations WHERE number > {count}");

@@ -18,6 +18,7 @@ use shardloom_protocol::objects::CommitMode;
 use super::local_copy::{LocalCopy, read_stamp};
 use crate::client::Client;
 use crate::commands::data::restore::past::undo_hint;
+use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::shard_work::with_retry_if;
@@ -37,7 +38,9 @@ impl Migrate {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let Migrate { workload, key, paths } = &self;
         let migrations = read_migrations(paths)?;
-        if let Ok((version, Some(deployed))) = deployed_migrations(&global.client()?, workload)
+        let client = global.client()?;
+        durable_objects::check_key(&client, workload, key)?;
+        if let Ok((version, Some(deployed))) = deployed_migrations(&client, workload)
             && !migration_hashes(&deployed).starts_with(&migration_hashes(&migrations))
         {
             PromptMode::detect(false).guard(&format!(
