@@ -8,7 +8,7 @@
 //!
 //! State and configuration contain workload secrets, so only the owner can read the directory.
 
-use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
+use std::fs::{DirBuilder, File, Permissions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -49,10 +49,11 @@ impl BackupDir {
         let directory = BackupDir::lock(path)?;
         ensure!(
             !directory.is_unfinished(),
-            "{display_path} is not empty: it contains an incomplete backup. Use a new directory, or resume the \
-             backup if `shardloom operations` lists it as running"
+            "{display_path} is not empty: it contains an incomplete backup, which cannot be restored. If \
+             `shardloom operations` lists its operation as running, resume that. Otherwise, use a new or empty \
+             directory"
         );
-        let is_empty = fs::read_dir(path).with_context(|| display_path.to_string())?.next().is_none();
+        let is_empty = directory.handle.is_empty().with_context(|| display_path.to_string())?;
         ensure!(is_empty, "{display_path} is not empty; use a new directory for each backup");
         for part in ["shards", "components"] {
             directory.handle.create_dir(part).with_context(|| display_path.to_string())?;
@@ -72,8 +73,10 @@ impl BackupDir {
     pub fn lock(path: &Path) -> anyhow::Result<BackupDir> {
         let handle = DirHandle::new(path).with_context(|| path.display().to_string())?;
         // Other errors mean that the file system has no locks.
-        let is_locked = matches!(handle.as_file().try_lock(), Err(TryLockError::WouldBlock));
-        ensure!(!is_locked, "another command is writing to {}", path.display());
+        if let Err(TryLockError::WouldBlock) = handle.as_file().try_lock() {
+            let process = handle.lock_holder().map(|id| format!(" (process {id})")).unwrap_or_default();
+            bail!("another command is writing to {}{process}; wait for it, or stop it", path.display());
+        }
         Ok(BackupDir { path: path.to_owned(), handle })
     }
 
@@ -85,6 +88,24 @@ impl BackupDir {
             "{display_path} was moved or deleted while in use; any other backup at that path is unaffected"
         );
         Ok(())
+    }
+
+    /// Applies `action` to a file of the backup. The error names a lost directory or file as the cause.
+    fn access<T>(
+        &self,
+        file: &str,
+        action: impl FnOnce(&DirHandle, &str) -> io::Result<T>,
+    ) -> anyhow::Result<T> {
+        action(&self.handle, file).or_else(|error| {
+            self.ensure_in_place()?;
+            let path = self.path.join(file);
+            ensure!(
+                error.kind() != io::ErrorKind::NotFound,
+                "{} is missing: part of the backup was deleted, moved or not copied",
+                path.display()
+            );
+            Err(error).with_context(|| path.display().to_string())
+        })
     }
 
     /// Returns whether a backup was started here and not finished.
@@ -114,8 +135,8 @@ impl BackupDir {
             // There is no size limit: every backup that was written must be readable.
             Ok(mut file) => file.read_to_end(&mut bytes)?,
             Err(error) if error.kind() == io::ErrorKind::NotFound => bail!(
-                "{} has no {MANIFEST}: it is not a backup, or the backup was interrupted; create a \
-                 new backup",
+                "{} has no {MANIFEST}: it is not the directory of a backup, the backup was interrupted, or \
+                 the file was deleted",
                 path.display()
             ),
             Err(error) => return Err(error).with_context(|| manifest.display().to_string()),
@@ -147,10 +168,7 @@ impl BackupDir {
         let is_inside =
             Path::new(file).components().all(|part| matches!(part, std::path::Component::Normal(_)));
         ensure!(is_inside, "invalid path {file:?}: files must be inside the backup directory");
-        self.handle.open(file).or_else(|error| {
-            self.ensure_in_place()?;
-            Err(error).with_context(|| file.to_owned())
-        })
+        self.access(file, DirHandle::open)
     }
 
     /// Writes a file with `fill` and syncs it. Replaces any file left by an earlier attempt.
@@ -160,7 +178,7 @@ impl BackupDir {
         fill: impl FnOnce(&mut HashingWriter<File>) -> anyhow::Result<T>,
     ) -> anyhow::Result<(FileEntry, T)> {
         self.ensure_in_place()?;
-        let mut writer = HashingWriter::new(self.handle.create(&file).with_context(|| file.clone())?);
+        let mut writer = HashingWriter::new(self.access(&file, DirHandle::create)?);
         let fill_output = fill(&mut writer)?;
         writer.inner.sync_all().with_context(|| file.clone())?;
         let (bytes, sha256) = writer.finalize();
@@ -169,7 +187,7 @@ impl BackupDir {
 
     /// Replaces the file `to` with the file `from`.
     pub fn rename(&self, from: &str, to: &str) -> anyhow::Result<()> {
-        self.handle.rename(from, to).with_context(|| to.to_owned())
+        self.access(from, |handle, from| handle.rename(from, to))
     }
 
     /// Removes a partially written file, if it exists.
@@ -182,20 +200,25 @@ impl BackupDir {
         }
     }
 
+    /// Fails if the directory, or a file that `manifest` lists, was moved or deleted.
+    pub fn ensure_present(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
+        self.ensure_in_place()?;
+        for entry in manifest.shards.iter().map(|shard| &shard.file).chain(&manifest.components) {
+            self.read(&entry.file)?;
+        }
+        Ok(())
+    }
+
     /// Writes the manifest, which completes the backup.
     pub fn write_manifest(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
-        self.ensure_in_place()?;
-        let mut entries = manifest.shards.iter().map(|shard| &shard.file).chain(&manifest.components);
-        if let Some(FileEntry { file, .. }) = entries.find(|entry| !self.handle.contains(&entry.file)) {
-            bail!("{} was deleted while the backup ran; create a new backup", self.path.join(file).display());
-        }
+        self.ensure_present(manifest)?;
         for part in ["shards", "components"] {
-            self.handle.open(part)?.sync_all()?;
+            self.read(part)?.sync_all()?;
         }
-        let mut file = self.handle.create(MANIFEST_UNFINISHED)?;
+        let mut file = self.access(MANIFEST_UNFINISHED, DirHandle::create)?;
         file.write_all(&checksum::add(&serde_json::to_vec_pretty(manifest)?))?;
         file.sync_all()?;
-        self.handle.rename(MANIFEST_UNFINISHED, MANIFEST)?;
+        self.rename(MANIFEST_UNFINISHED, MANIFEST)?;
         self.handle.as_file().sync_all()?;
         // The command reports the path as the location of this backup.
         self.ensure_in_place()
@@ -325,6 +348,8 @@ impl<W: Write> Write for HashingWriter<W> {
 
 #[cfg(test)]
 mod tests {
+    use std::fs;
+
     use super::*;
     use crate::dir_handle::FILE_MODE;
 
@@ -343,6 +368,7 @@ mod tests {
         assert_eq!(BackupDir::open(&path).unwrap().2, name);
         let error = BackupDir::create(&path).unwrap_err().to_string();
         assert!(error.contains("another command is writing"), "{error}");
+        assert!(error.contains(&format!("(process {})", std::process::id())), "{error}");
         drop(directory);
         let error = BackupDir::create(&path).unwrap_err().to_string();
         assert!(error.contains("is not empty"), "{error}");
@@ -424,10 +450,31 @@ mod tests {
         for file in [shard, component] {
             directory.remove(&file).unwrap();
             let error = directory.write_manifest(&manifest).unwrap_err().to_string();
-            assert!(error.contains(&format!("{file} was deleted")) && directory.is_unfinished(), "{error}");
+            assert!(error.contains(&format!("{file} is missing")) && directory.is_unfinished(), "{error}");
             write(file);
         }
         directory.write_manifest(&manifest).unwrap();
+    }
+
+    #[test]
+    fn every_access_explains_lost_files() {
+        for (deleted, cause) in [("shards", "part of the backup was deleted"), ("", "was moved or deleted")] {
+            let root = tempfile::tempdir().unwrap();
+            let path = root.path().join("backup");
+            let directory = BackupDir::create(&path).unwrap();
+            let (entry, ()) = directory.write(BackupDir::shard_file(0), |_| Ok(())).unwrap();
+            fs::remove_dir_all(path.join(deleted)).unwrap();
+            let results = [
+                directory.write(BackupDir::shard_file(1), |_| Ok(())).map(drop),
+                directory.check(&entry),
+                directory.rename(&entry.file, "shards/other"),
+                directory.write_manifest(&BackupManifest::new("c".into(), 0, 1)),
+            ];
+            for result in results {
+                let error = result.unwrap_err().to_string();
+                assert!(error.contains(cause) && error.contains(path.to_str().unwrap()), "{error}");
+            }
+        }
     }
 
     #[test]

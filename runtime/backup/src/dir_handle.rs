@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, Mode, OFlags};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags, major, minor};
 
 /// Owner-only access to directories.
 pub(crate) const DIRECTORY_MODE: u32 = 0o700;
@@ -36,6 +36,25 @@ impl DirHandle {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(false),
             Err(error) => Err(error),
         }
+    }
+
+    /// Returns the ID of the process that has locked this directory, if the kernel lists one.
+    pub(crate) fn lock_holder(&self) -> Option<u32> {
+        let own = self.0.metadata().ok()?;
+        let identity = format!(" {:02x}:{:02x}:{} ", major(own.dev()), minor(own.dev()), own.ino());
+        // A line has the form `1: FLOCK ADVISORY WRITE PID MAJOR:MINOR:INODE 0 EOF`.
+        let locks = fs::read_to_string("/proc/locks").ok()?;
+        let (before, _) = locks.split_once(&identity)?;
+        before.rsplit(' ').next()?.parse().ok().filter(|id| *id > 0)
+    }
+
+    pub(crate) fn is_empty(&self) -> io::Result<bool> {
+        for entry in Dir::read_from(&self.0)? {
+            if ![c".", c".."].contains(&entry?.file_name()) {
+                return Ok(false);
+            }
+        }
+        Ok(true)
     }
 
     pub(crate) fn contains(&self, name: &str) -> bool {

@@ -110,7 +110,7 @@ fn consequence(operation: &AdminOperation) -> String {
         _ if names.is_empty() => "This deletes the rows that were restored so far.".to_owned(),
         _ => format!(
             "This leaves {names} undeployed and without state. `shardloom restore --workload` can restore it \
-             from {directory}."
+             from {directory} if that backup is intact, or from another one."
         ),
     }
 }

@@ -3,7 +3,7 @@
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, anyhow, bail, ensure};
 use clap::{Args, Parser, Subcommand};
 use shardloom_api::operations::{
     AdminOperation, LIST, OperationList, OperationState, OperationSummary, OperationType,
@@ -148,7 +148,15 @@ fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Resu
         {
             true
         }
-        OperationType::Restore => operation.backup == Some(VerifiedBackup::identify(directory)?.to_string()),
+        OperationType::Restore => {
+            let digest = VerifiedBackup::identify(directory).map_err(|error| {
+                anyhow!(
+                    "{error:#}. To use a copy, pass --directory. {}",
+                    operation_client::lost_directory_advice(operation)
+                )
+            })?;
+            operation.backup == Some(digest.to_string())
+        }
         OperationType::ToObjects => {
             ConversionPlan::read(directory).is_some_and(|plan| plan.token == operation.token)
         }
@@ -157,10 +165,11 @@ fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Resu
     ensure!(
         is_match,
         "{} does not contain the backup of operation {}; nothing was changed. The operation was started with \
-         {}. If that directory has moved, pass its new path with --directory",
+         {}. If that directory has moved, pass its new path with --directory. {}",
         directory.display(),
         operation.summary.id,
-        operation.directory.as_deref().unwrap_or("another directory")
+        operation.directory.as_deref().unwrap_or("another directory"),
+        operation_client::lost_directory_advice(operation)
     );
     Ok(())
 }

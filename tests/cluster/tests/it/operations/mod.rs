@@ -7,8 +7,8 @@ mod stepped;
 use anyhow::{Context, Result, ensure};
 use shardloom_api::operations::{AdminOperation, OperationList, OperationType};
 use shardloom_api::workloads::Workload;
-use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
+use shardloom_harness::{ClusterOptions, until};
 
 use self::stepped::{DEADLINE, SteppedCommand};
 use crate::backup::{back_up, check_cli_fails};
@@ -152,6 +152,35 @@ fn suspended_backup_spares_its_replacement() {
 }
 
 #[test]
+fn advice_recovers_from_a_lost_backup() {
+    with_shop(|cluster| {
+        let spare = back_up(cluster, "spare")?;
+        for selection in [&[][..], &["--workload", "shop"]] {
+            let lost = back_up(cluster, "lost")?;
+            cluster.cli(&["undeploy", "shop", "--delete-state"])?;
+            let arguments = [&["restore", &lost], selection].concat();
+            let restore = hold(cluster, &arguments, "POST /v1/admin/restore ")?;
+            std::fs::remove_dir_all(&lost)?;
+            let (code, stderr) = release(restore)?;
+            ensure!(code == Some(1) && stderr.contains("was moved or deleted"), "{stderr}");
+            ensure!(stderr.contains("`shardloom restore --abort`"), "{stderr}");
+
+            let id = operation_id(cluster, OperationType::Restore)?;
+            let advice =
+                format!("`shardloom operations abort {id}`, which leaves its workloads without state");
+            check_cli_fails(cluster, &["operations", "resume", &id], &advice)?;
+            std::fs::create_dir(&lost)?;
+            check_cli_fails(cluster, &["operations", "resume", &id], &advice)?;
+
+            cluster.cli(&["restore", "--abort"])?;
+            cluster.cli(&[&["restore", &spare], selection].concat())?;
+            expect_value(cluster, "5")?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn restore_rejects_concurrent_deploy() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
@@ -231,6 +260,43 @@ fn aborted_conversion_serves_again() {
         let (code, stderr) = release(conversion)?;
         ensure!(code == Some(1) && stderr.contains("was aborted, which redeployed shop"), "{stderr}");
         expect_value(cluster, "8")
+    });
+}
+
+/// Deletes the directory before each request of a conversion.
+#[test]
+fn running_conversion_survives_a_deleted_directory() {
+    with_shop(|cluster| {
+        let original = back_up(cluster, "original")?;
+        let path = directory(cluster, "by-shard");
+        let (mut completed, mut failed) = (0, 0);
+        for requests in 0.. {
+            let mut conversion = hold(cluster, &["to-objects", "shop", &path], "POST /v1/admin/operations")?;
+            for _ in 0..requests {
+                if conversion.next_request()?.is_some() {
+                    conversion.send()?;
+                }
+            }
+            if conversion.next_request()?.is_none() {
+                break;
+            }
+            // Another thread of the command may be creating a file.
+            until("the directory to be deleted", DEADLINE, || Ok(std::fs::remove_dir_all(&path)?))?;
+            let (code, stderr) = release(conversion)?;
+            if code == Some(0) {
+                completed += 1;
+                expect_value(cluster, "5")?;
+                cluster.cli(&["restore", &original, "--workload", "shop"])?;
+            } else {
+                failed += 1;
+                let id = operation_id(cluster, OperationType::ToObjects).context(stderr.clone())?;
+                ensure!(stderr.contains(&format!("abort {id}` to serve it as before")), "{stderr}");
+                cluster.cli(&["operations", "abort", &id])?;
+                expect_value(cluster, "5")?;
+            }
+        }
+        ensure!(completed > 0 && failed > 0, "{completed} conversions completed, and {failed} failed");
+        Ok(())
     });
 }
 

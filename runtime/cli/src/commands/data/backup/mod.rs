@@ -114,7 +114,9 @@ fn write_to_directory(
     directory: &BackupDir,
     coverage: Coverage,
 ) -> anyhow::Result<()> {
-    let (reply, text) = describe(directory, &write_backup(client, directory, coverage, &BTreeMap::new())?);
+    let manifest = write_backup(client, directory, coverage, &BTreeMap::new())
+        .context("the backup failed; repeat it with a new or empty directory. Cause")?;
+    let (reply, text) = describe(directory, &manifest);
     global.output().print(&reply, || text)
 }
 

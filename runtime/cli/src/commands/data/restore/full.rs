@@ -12,7 +12,7 @@ use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::config::{RestoredConfig, restore_config};
 use super::partial;
-use super::steps::{VerifiedBackup, end_restore, send_rows};
+use super::steps::{VerifiedBackup, end_restore, explain_incomplete, send_rows};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::shard_work::{is_transient, with_retry};
@@ -108,6 +108,7 @@ impl RestoreJob<'_> {
                 match send_result.and_then(|()| self.finish(restore, &existing_shards)) {
                     Err(error) if is_transient(&error) => Err(error
                         .context("the restore may be incomplete; run the same command again to resume it")),
+                    Err(error) if self.is_running(restore) => Err(explain_incomplete(error)),
                     result => result.map(Some),
                 }
             }
@@ -160,6 +161,12 @@ impl RestoreJob<'_> {
     fn is_in_progress(&self) -> anyhow::Result<bool> {
         let in_progress = self.fetch_restores()?.under_way;
         Ok(in_progress.is_some_and(|restore| restore.backup == self.backup.digest.to_string()))
+    }
+
+    /// Returns whether the cluster confirms that the restore with this ID is running.
+    fn is_running(&self, id: u64) -> bool {
+        let running = self.fetch_restores().ok().and_then(|restores| restores.under_way);
+        running.is_some_and(|running| running.restore == id)
     }
 
     /// Reads the current contents of each shard.

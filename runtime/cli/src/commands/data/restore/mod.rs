@@ -11,6 +11,7 @@ pub(super) mod reshard;
 mod rewind;
 mod saved_object;
 mod selector;
+pub(super) mod spool;
 pub(super) mod steps;
 mod versions;
 

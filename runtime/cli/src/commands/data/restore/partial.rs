@@ -12,7 +12,7 @@ use shardloom_backup::parallel::map_shards;
 use shardloom_objects::messages::sender_of_mark;
 use shardloom_protocol::saved::SavedWorkloadState;
 
-use super::steps::{RowSource, VerifiedBackup, end_restore, send_rows};
+use super::steps::{RowSource, VerifiedBackup, end_restore, explain_incomplete, send_rows};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::{operation_client, output, progress};
@@ -118,9 +118,7 @@ pub(crate) fn restore_rows(
     // Repeating a restore that has ended starts a new one, which discards the writes made since.
     match fetch_progress(client, restore, names) {
         Ok(RestoreProgress::Completed) => completed_elsewhere(),
-        Ok(RestoreProgress::Running) => {
-            Err(error.context("the restore is incomplete; run the same command again to resume it"))
-        }
+        Ok(RestoreProgress::Running) => Err(explain_incomplete(error)),
         Ok(RestoreProgress::Superseded) => {
             Err(error.context("the restore was aborted, or its state has since been deleted or replaced"))
         }

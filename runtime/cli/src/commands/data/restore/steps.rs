@@ -22,7 +22,7 @@ use super::selector::ObjectSelector;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::commands::data::buckets;
-use crate::shard_work::with_retry;
+use crate::shard_work::{is_transient, with_retry};
 use crate::upload::upload_bytes;
 use crate::{output, progress};
 
@@ -234,6 +234,18 @@ impl VerifiedBackup {
         });
         RestoreFollowUp { paused: paused_workloads.map(|workload| workload.name).collect(), missing_secrets }
     }
+}
+
+/// Adds the ways to continue to an error that has left a restore running.
+pub(super) fn explain_incomplete(error: anyhow::Error) -> anyhow::Error {
+    if is_transient(&error) {
+        return error.context("the restore is incomplete; run the same command again to resume it");
+    }
+    error.context(
+        "the restore is incomplete. To resume it, fix the cause and run the same command again. If the backup is \
+         lost, run `shardloom restore --abort`, which leaves the affected workloads without state, and restore \
+         another backup. Cause",
+    )
 }
 
 impl RestoreFollowUp {

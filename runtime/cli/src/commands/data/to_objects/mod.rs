@@ -3,6 +3,7 @@
 //! The workload is undeployed, backed up, and then restored on its own with its rows converted. The original
 //! state therefore remains in the backup.
 
+mod row_mapper;
 mod row_pattern;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,18 +22,14 @@ use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
 use shardloom_api::{Code, timers};
 use shardloom_backup::dir::BackupDir;
-use shardloom_backup::files::RowSink;
 use shardloom_backup::parallel::map_shards;
 use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::limits::WriteLimits;
-use shardloom_objects::object::KEY_BYTES_MAX;
 use shardloom_objects::quota;
 use shardloom_objects::scope_migration::ScopeMigration;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState};
-use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
-use shardloom_sharding::key::shard_of_str;
 
 use super::backup;
 use super::backup::contents;
@@ -42,7 +39,9 @@ use super::restore::steps::{RowSource, VerifiedBackup};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::prompt::PromptMode;
+use crate::shell::quote;
 use crate::{operation_client, output};
+use row_mapper::RowMapper;
 use row_pattern::RowPattern;
 
 /// Format level that the conversion requires.
@@ -101,14 +100,6 @@ struct ShardPreview {
     bytes: u64,
 }
 
-/// Maps a workload's rows to their objects.
-struct RowMapper<'a> {
-    args: &'a ToObjects,
-    /// The cluster's shard count, if the workload uses the built-in shard function. A row can then belong
-    /// only to a key on its own shard.
-    shard_count: Option<u32>,
-}
-
 impl ToObjects {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
@@ -164,7 +155,7 @@ impl ToObjects {
             backup::write_backup(client, &directory, backup::Coverage::AllShards, &deployed_names).map_err(
                 |error| {
                     match operation {
-                Some(id) => self.explain_failure(client, id, error),
+                Some(_) => self.explain_failure(client, operation, error),
                 None => error.context(format!(
                     "{name} is undeployed and its state is unchanged. Run the same command again to resume"
                 )),
@@ -172,9 +163,10 @@ impl ToObjects {
                 },
             )?;
         }
-        let backup = VerifiedBackup::open(&self.directory, None)?;
+        let backup = VerifiedBackup::open(&self.directory, None);
         // Another backup at this path would replace the workload's state with the wrong rows.
-        directory.ensure_in_place()?;
+        let backup = directory.ensure_in_place().and(backup);
+        let backup = backup.map_err(|error| self.explain_failure(client, operation, error))?;
         let (version, rows) = self.restore_converted(client, &backup, operation, replaces_state)?;
         ConversionPlan::remove(&directory)?;
         // The last step of an operation resumes the timers itself.
@@ -182,17 +174,15 @@ impl ToObjects {
             client.request(&timers::RESUME, name, &(), &(), LONG_TIMEOUT)?;
         }
         let follow_up = backup.follow_up(client, &BTreeMap::from([(name.clone(), SavedWorkloadState::Rows)]));
-        let location = match directory.ensure_in_place() {
-            Ok(()) => self.directory.display().to_string(),
-            Err(_) => format!(
-                "the directory that was at {} until it was moved or deleted",
-                self.directory.display()
-            ),
+        let path = self.directory.display();
+        let backup_note = match directory.ensure_present(&backup.manifest) {
+            Ok(()) => format!("The original state is backed up in {path}"),
+            Err(_) => format!("The backup in {path} was moved or deleted. If it is lost, take a new one"),
         };
         global.output().print(&json!({ "name": name, "version": version, "rows": rows, "paused": follow_up.paused }), || {
             format!(
                 "converted {name} to object scope as version {version}. Use --state-scope object in future \
-                 deploys. The original state is backed up in {location}{}",
+                 deploys. {backup_note}{}",
                 follow_up.instructions()
             )
         })
@@ -323,7 +313,9 @@ impl ToObjects {
         PromptMode::detect(self.yes).guard(&format!(
             "{name} will be split into {objects} object(s), each with access to only its own rows. The \
              workload will be offline until the conversion completes. If this command is interrupted, or \
-             overlaps a restore or another conversion, it stays offline until you run the command again."
+             overlaps a restore or another conversion, it stays offline until you run the command again. Keep \
+             {} until the conversion completes: it may hold the only copy of the state.",
+            self.directory.display()
         ))
     }
 
@@ -417,19 +409,7 @@ impl ToObjects {
         saved_workload.versions = vec![SavedVersion { version, before: None, spec }];
         (saved_workload.current, saved_workload.newest) = (version, version);
         let names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(saved_workload))]);
-        let rows_of: &RowSource<'_> = &|shard, sink| {
-            let mut migration = ScopeMigration::default();
-            backup.rows(shard, &mut |row| match row.split_key()? {
-                (workload, key) if workload == name => emit_rows(
-                    name,
-                    migration.convert_row(key, row.value.clone(), |key| mapper.object_key(shard, key))?,
-                    sink,
-                ),
-                _ => Ok(()),
-            })?;
-            emit_rows(name, migration.finish()?, sink)
-        };
-        let expected = match (partial::expected_contents(backup, rows_of), operation) {
+        let spool = match (mapper.convert(backup), operation) {
             // A row that matches no pattern can be written between the check and the undeploy.
             (Err(error), Some(id)) if !replaces_state => {
                 operation_client::abort(client, id).with_context(|| format!("{error:#}; aborting failed"))?;
@@ -437,35 +417,43 @@ impl ToObjects {
                     error.context(format!("the conversion was aborted, and {name} is serving as before"))
                 );
             }
-            (expected, _) => expected?,
+            (spool, _) => spool.map_err(|error| self.explain_failure(client, operation, error))?,
         };
+        let rows_of: &RowSource<'_> = &|shard, sink| spool.read(shard, sink);
         let undeployed_after = Some(version - 1).filter(|_| operation.is_none());
         let begin = Begin { undeployed_after, operation, ..partial::begin_request(backup, &names) };
-        let rows = partial::restore_rows(client, backup, &begin, &expected, rows_of);
-        let rows = rows.map_err(|error| match operation {
-            Some(id) => self.explain_failure(client, id, error),
-            None => error,
-        })?;
+        let rows = partial::expected_contents(backup, rows_of)
+            .and_then(|expected| partial::restore_rows(client, backup, &begin, &expected, rows_of))
+            .map_err(|error| self.explain_failure(client, operation, error))?;
         Ok((version, rows))
     }
 
     /// Adds the workload's current state to an error. Another command may have ended the operation.
-    fn explain_failure(&self, client: &Client, id: u64, error: anyhow::Error) -> anyhow::Error {
+    fn explain_failure(
+        &self,
+        client: &Client,
+        operation: Option<u64>,
+        error: anyhow::Error,
+    ) -> anyhow::Error {
+        let Some(id) = operation else { return error };
         let (name, list) = (&self.name, operation_client::list(client).unwrap_or_default());
         error.context(match list.get(id).map(|operation| (operation.state, operation.replaces_state)) {
             Some((OperationState::Running, false)) => format!(
                 "{name} stays offline until you run `shardloom operations resume {id}` to convert it, or \
-                 `shardloom operations abort {id}` to serve it as before"
+                 `shardloom operations abort {id}` to serve it as before. Abort if files of the backup are lost. \
+                 Cause"
             ),
             Some((OperationState::Running, true)) => {
-                format!("{name} stays offline until you run `shardloom operations resume {id}`")
+                format!("{name} stays offline until you run `shardloom operations resume {id}`, which needs the \
+                 complete backup. Cause")
             }
             Some((OperationState::Aborted, false)) => {
                 format!("operation {id} was aborted, which redeployed {name} with its state unchanged")
             }
             Some((OperationState::Aborted, true)) => format!(
-                "operation {id} was aborted, which left {name} without state. The original state is in {}",
-                self.directory.display()
+                "operation {id} was aborted, which left {name} without state. To recover the original state, \
+                 run `shardloom restore {} --workload {name}`. Cause",
+                quote(&self.directory.to_string_lossy())
             ),
             _ => format!("{name} may be offline; run `shardloom operations` to check operation {id}"),
         })
@@ -478,38 +466,4 @@ fn current_spec(saved_workload: &SavedWorkload) -> anyhow::Result<&WorkloadSpec>
 
 fn metered_bytes(rows: &[(Bytes, Bytes)]) -> u64 {
     rows.iter().map(|(key, value)| quota::metered_bytes(key, value)).sum()
-}
-
-fn emit_rows(workload: &str, rows: Vec<(Bytes, Bytes)>, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
-    rows.into_iter().try_for_each(|(key, value)| sink(StateRow::new(workload, &key, value)))
-}
-
-impl RowMapper<'_> {
-    /// Returns the key of the object that a row on `shard` belongs to. Exactly one key must match.
-    fn object_key(&self, shard: u32, row: &[u8]) -> anyhow::Result<String> {
-        let (bucket, name) = split_bucket_and_key(row).context("the row is not a state value")?;
-        let by_bucket =
-            bucket.iter().flat_map(|bucket| self.args.bucket.iter().flat_map(|rule| rule.keys(bucket)));
-        let mut keys: BTreeSet<&str> = by_bucket.collect();
-        if keys.is_empty() {
-            keys.extend(self.args.row.iter().flat_map(|pattern| pattern.keys(name)));
-        }
-        let is_on_shard =
-            |key: &str| self.shard_count.is_none_or(|count| shard_of_str(key, count).0 == shard);
-        keys.retain(|key| key.len() <= KEY_BYTES_MAX && is_on_shard(key));
-        let describe_row = || {
-            let bucket = bucket.map(|bucket| format!(" in bucket {:?}", String::from_utf8_lossy(bucket)));
-            format!("row {:?}{}", String::from_utf8_lossy(name), bucket.unwrap_or_default())
-        };
-        match Vec::from_iter(keys)[..] {
-            [key] => Ok(key.to_owned()),
-            [] => bail!(
-                "no pattern maps {} to a key on its shard; add a --row or --bucket pattern for it",
-                describe_row()
-            ),
-            ref keys => {
-                bail!("{} matches several keys ({keys:?}); use patterns that match only one", describe_row())
-            }
-        }
-    }
 }

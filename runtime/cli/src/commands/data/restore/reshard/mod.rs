@@ -4,7 +4,6 @@
 //! and changes neither the cluster nor the backup directory.
 
 mod functions;
-mod spool;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -27,13 +26,13 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::map::ShardMap;
 
 use super::selector::function_of;
+use super::spool::Spool;
 use super::steps::VerifiedBackup;
 use crate::client::Client;
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::{output, progress};
 use functions::ShardFunctions;
 pub(crate) use functions::{FUNCTION_OPTION, FunctionOverride};
-use spool::Spool;
 
 /// Bits of the origin of renamed messages. It is smaller than nearly all origins of restores, so that a later
 /// backup and restore still delivers these messages before newer ones.

@@ -7,6 +7,7 @@
 use std::fs::File;
 use std::io::Write;
 use std::os::unix::fs::FileExt;
+use std::path::Path;
 
 use anyhow::Context;
 use bytes::{Buf, Bytes};
@@ -30,21 +31,31 @@ struct ShardChunks {
 }
 
 /// The rows of all shards.
-pub(super) struct Spool {
+pub(crate) struct Spool {
     file: File,
+    /// The explanation of a failed write.
+    write_error: String,
     file_bytes: u64,
     buffered_bytes: usize,
     shards: Vec<ShardChunks>,
 }
 
 impl Spool {
-    pub(super) fn create(shard_count: u32) -> anyhow::Result<Spool> {
-        let file = tempfile::tempfile().with_context(write_error)?;
-        let shards = vec![ShardChunks::default(); shard_count as usize];
-        Ok(Spool { file, file_bytes: 0, buffered_bytes: 0, shards })
+    /// Creates the file in the system's temporary directory.
+    pub(crate) fn create(shard_count: u32) -> anyhow::Result<Spool> {
+        let advice = "set TMPDIR to a directory with room for a copy of the backup";
+        Spool::create_in(&tempfile::env::temp_dir(), shard_count, advice)
     }
 
-    pub(super) fn push(&mut self, shard: u32, row: &StateRow) -> anyhow::Result<()> {
+    /// Creates the file on the file system of `directory`. Write errors include `advice`.
+    pub(crate) fn create_in(directory: &Path, shard_count: u32, advice: &str) -> anyhow::Result<Spool> {
+        let write_error = format!("cannot write a temporary file in {}; {advice}", directory.display());
+        let file = tempfile::tempfile_in(directory).with_context(|| write_error.clone())?;
+        let shards = vec![ShardChunks::default(); shard_count as usize];
+        Ok(Spool { file, write_error, file_bytes: 0, buffered_bytes: 0, shards })
+    }
+
+    pub(crate) fn push(&mut self, shard: u32, row: &StateRow) -> anyhow::Result<()> {
         let bytes = encode_rows([row])?;
         self.shards[shard as usize].buffer.extend_from_slice(&bytes);
         self.buffered_bytes += bytes.len();
@@ -52,11 +63,11 @@ impl Spool {
     }
 
     /// Makes the buffered rows visible to [`Spool::read`].
-    pub(super) fn flush(&mut self) -> anyhow::Result<()> {
+    pub(crate) fn flush(&mut self) -> anyhow::Result<()> {
         for shard in self.shards.iter_mut().filter(|shard| !shard.buffer.is_empty()) {
             let (previous, rows) = (shard.last, std::mem::take(&mut shard.buffer));
             let chunk = [&previous.offset.to_be_bytes()[..], &previous.bytes.to_be_bytes(), &rows].concat();
-            self.file.write_all(&chunk).with_context(write_error)?;
+            self.file.write_all(&chunk).with_context(|| self.write_error.clone())?;
             shard.last = ChunkLocation { offset: self.file_bytes, bytes: chunk.len() as u64 };
             self.file_bytes += shard.last.bytes;
         }
@@ -65,7 +76,7 @@ impl Spool {
     }
 
     /// Passes the rows of a shard to `sink`, the newest chunk first.
-    pub(super) fn read(&self, shard: u32, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
+    pub(crate) fn read(&self, shard: u32, sink: &mut RowSink<'_>) -> anyhow::Result<()> {
         let mut next = self.shards[shard as usize].last;
         while next.bytes > 0 {
             let mut chunk = vec![0; next.bytes as usize];
@@ -76,13 +87,6 @@ impl Spool {
         }
         Ok(())
     }
-}
-
-fn write_error() -> String {
-    format!(
-        "cannot write a temporary file in {}; set TMPDIR to a directory with room for a copy of the backup",
-        tempfile::env::temp_dir().display()
-    )
 }
 
 #[cfg(test)]
