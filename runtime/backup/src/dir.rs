@@ -26,6 +26,7 @@ use crate::manifest::{BackupManifest, FileEntry, PARTIAL_FORMAT, ShardEntry, che
 
 const MANIFEST: &str = "manifest.json";
 const MANIFEST_UNFINISHED: &str = "manifest.json.unfinished";
+const SUBDIRECTORIES: [&str; 2] = ["shards", "components"];
 /// The read buffer size.
 const READ_BYTES: usize = 64 << 10;
 
@@ -37,8 +38,14 @@ pub struct BackupDir {
 }
 
 impl BackupDir {
-    /// Creates the directory for a new backup. Fails if it exists and is not empty.
+    /// Creates the directory for a new backup. Fails if it contains anything other than the empty
+    /// subdirectories that an interrupted command leaves.
     pub fn create(path: &Path) -> anyhow::Result<BackupDir> {
+        BackupDir::create_beside(path, &[])
+    }
+
+    /// Like [`BackupDir::create`], but the directory may already contain `own_files`.
+    pub fn create_beside(path: &Path, own_files: &[&str]) -> anyhow::Result<BackupDir> {
         let display_path = path.display();
         ensure!(!is_url(path), "{display_path} is a URL, but this command needs a local directory");
         DirBuilder::new()
@@ -47,21 +54,30 @@ impl BackupDir {
             .create(path)
             .with_context(|| display_path.to_string())?;
         let directory = BackupDir::lock(path)?;
+        let is_empty = directory.is_empty_except(own_files).with_context(|| display_path.to_string())?;
         ensure!(
-            !directory.is_unfinished(),
+            is_empty || !directory.is_unfinished(),
             "{display_path} is not empty: it contains an incomplete backup, which cannot be restored. If \
              `shardloom operations` lists its operation as running, resume that. Otherwise, use a new or empty \
              directory"
         );
-        let is_empty = directory.handle.is_empty().with_context(|| display_path.to_string())?;
         ensure!(is_empty, "{display_path} is not empty; use a new directory for each backup");
-        for part in ["shards", "components"] {
+        for part in SUBDIRECTORIES.into_iter().filter(|part| !directory.handle.contains(part)) {
             directory.handle.create_dir(part).with_context(|| display_path.to_string())?;
         }
         // An existing directory may belong to another user, or be on a file system without permissions. Its
         // contents are protected either way.
         let _ = directory.handle.as_file().set_permissions(Permissions::from_mode(DIRECTORY_MODE));
         Ok(directory)
+    }
+
+    fn is_empty_except(&self, own_files: &[&str]) -> io::Result<bool> {
+        for part in SUBDIRECTORIES {
+            if self.handle.contains(part) && !self.handle.has_only(part, &[])? {
+                return Ok(false);
+            }
+        }
+        self.handle.has_only(".", &[&SUBDIRECTORIES, own_files].concat())
     }
 
     /// Returns the path as the user specified it.
@@ -115,7 +131,7 @@ impl BackupDir {
 
     /// Removes the empty subdirectories that [`BackupDir::create`] made, so that the path can be used again.
     pub fn discard(self) {
-        for part in ["shards", "components"] {
+        for part in SUBDIRECTORIES {
             let _ = self.handle.remove_dir(part);
         }
     }
@@ -212,7 +228,7 @@ impl BackupDir {
     /// Writes the manifest, which completes the backup.
     pub fn write_manifest(&self, manifest: &BackupManifest) -> anyhow::Result<()> {
         self.ensure_present(manifest)?;
-        for part in ["shards", "components"] {
+        for part in SUBDIRECTORIES {
             self.read(part)?.sync_all()?;
         }
         let mut file = self.access(MANIFEST_UNFINISHED, DirHandle::create)?;
@@ -372,6 +388,27 @@ mod tests {
         drop(directory);
         let error = BackupDir::create(&path).unwrap_err().to_string();
         assert!(error.contains("is not empty"), "{error}");
+    }
+
+    #[test]
+    fn directory_is_reused_only_without_data() {
+        let entries = ["shards/", "components/", "plan", "shards/a", "components/a", "other", "others/"];
+        for subset in 0..1 << entries.len() {
+            let root = tempfile::tempdir().unwrap();
+            for (_, entry) in entries.iter().enumerate().filter(|(bit, _)| subset >> bit & 1 == 1) {
+                let (parent, file) = entry.split_once('/').unwrap_or(("", entry));
+                fs::create_dir_all(root.path().join(parent)).unwrap();
+                if !file.is_empty() {
+                    fs::write(root.path().join(entry), "").unwrap();
+                }
+            }
+            assert_eq!(BackupDir::create(root.path()).is_ok(), subset <= 0b11, "{subset:b}");
+            assert_eq!(
+                BackupDir::create_beside(root.path(), &["plan"]).is_ok(),
+                subset <= 0b111,
+                "{subset:b}"
+            );
+        }
     }
 
     /// Replaces the directory before each step of a backup, and runs all remaining steps.

@@ -48,9 +48,14 @@ impl DirHandle {
         before.rsplit(' ').next()?.parse().ok().filter(|id| *id > 0)
     }
 
-    pub(crate) fn is_empty(&self) -> io::Result<bool> {
-        for entry in Dir::read_from(&self.0)? {
-            if ![c".", c".."].contains(&entry?.file_name()) {
+    /// Returns whether `directory` is a directory whose entries are all among `names`.
+    pub(crate) fn has_only(&self, directory: &str, names: &[&str]) -> io::Result<bool> {
+        if !self.contains(&format!("{directory}/")) {
+            return Ok(false);
+        }
+        for entry in Dir::new(self.open(directory)?)? {
+            let entry = entry?;
+            if ![".", ".."].iter().chain(names).any(|name| name.as_bytes() == entry.file_name().to_bytes()) {
                 return Ok(false);
             }
         }

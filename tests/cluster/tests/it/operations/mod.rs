@@ -1,5 +1,6 @@
 //! Admin operations: their locks, and `shardloom operations`.
 
+mod conversion_faults;
 mod generated;
 mod model;
 mod stepped;
@@ -7,8 +8,8 @@ mod stepped;
 use anyhow::{Context, Result, ensure};
 use shardloom_api::operations::{AdminOperation, OperationList, OperationType};
 use shardloom_api::workloads::Workload;
+use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
-use shardloom_harness::{ClusterOptions, until};
 
 use self::stepped::{DEADLINE, SteppedCommand};
 use crate::backup::{back_up, check_cli_fails};
@@ -260,43 +261,6 @@ fn aborted_conversion_serves_again() {
         let (code, stderr) = release(conversion)?;
         ensure!(code == Some(1) && stderr.contains("was aborted, which redeployed shop"), "{stderr}");
         expect_value(cluster, "8")
-    });
-}
-
-/// Deletes the directory before each request of a conversion.
-#[test]
-fn running_conversion_survives_a_deleted_directory() {
-    with_shop(|cluster| {
-        let original = back_up(cluster, "original")?;
-        let path = directory(cluster, "by-shard");
-        let (mut completed, mut failed) = (0, 0);
-        for requests in 0.. {
-            let mut conversion = hold(cluster, &["to-objects", "shop", &path], "POST /v1/admin/operations")?;
-            for _ in 0..requests {
-                if conversion.next_request()?.is_some() {
-                    conversion.send()?;
-                }
-            }
-            if conversion.next_request()?.is_none() {
-                break;
-            }
-            // Another thread of the command may be creating a file.
-            until("the directory to be deleted", DEADLINE, || Ok(std::fs::remove_dir_all(&path)?))?;
-            let (code, stderr) = release(conversion)?;
-            if code == Some(0) {
-                completed += 1;
-                expect_value(cluster, "5")?;
-                cluster.cli(&["restore", &original, "--workload", "shop"])?;
-            } else {
-                failed += 1;
-                let id = operation_id(cluster, OperationType::ToObjects).context(stderr.clone())?;
-                ensure!(stderr.contains(&format!("abort {id}` to serve it as before")), "{stderr}");
-                cluster.cli(&["operations", "abort", &id])?;
-                expect_value(cluster, "5")?;
-            }
-        }
-        ensure!(completed > 0 && failed > 0, "{completed} conversions completed, and {failed} failed");
-        Ok(())
     });
 }
 

@@ -4,10 +4,14 @@
 use std::fs::File;
 use std::path::Path;
 
-use anyhow::Context;
+use anyhow::{Context, bail, ensure};
 use serde::{Deserialize, Serialize};
+use shardloom_api::operations::OperationState;
 use shardloom_backup::dir::BackupDir;
 use shardloom_protocol::saved::SavedWorkload;
+
+use crate::client::Client;
+use crate::operation_client;
 
 const FILE: &str = "to-objects.json";
 
@@ -21,6 +25,9 @@ pub(crate) struct ConversionPlan {
     /// The token of the operation, or `None` if the cluster was below format level 10.
     #[serde(default)]
     pub(crate) token: Option<u64>,
+    /// The patterns, as command-line options. Plans from 0.1.0 lack them.
+    #[serde(default)]
+    pub(crate) options: Vec<String>,
 }
 
 impl ConversionPlan {
@@ -29,8 +36,37 @@ impl ConversionPlan {
         serde_json::from_reader(File::open(directory.join(FILE)).ok()?).ok()
     }
 
-    pub(crate) fn write(&self, directory: &BackupDir) -> anyhow::Result<()> {
-        directory.write(FILE.into(), |file| serde_json::to_writer(file, self).context(FILE)).map(drop)
+    /// Saves the plan in a new directory, or in that of a run that was interrupted before it saved any state.
+    ///
+    /// That run's request to start may still be in flight. An identical conversion therefore takes over its
+    /// token, so that both requests refer to one operation.
+    pub(crate) fn save(&mut self, client: &Client, path: &Path) -> anyhow::Result<BackupDir> {
+        let directory = BackupDir::create_beside(path, &[FILE])?;
+        if let Some(earlier) = ConversionPlan::read(path) {
+            ensure!(
+                earlier.cluster == self.cluster && earlier.name == self.name,
+                "{} belongs to a conversion of {} in cluster {}; use a new directory",
+                path.display(),
+                earlier.name,
+                earlier.cluster
+            );
+            if earlier.token.is_some() {
+                let operations = operation_client::list(client)?.operations;
+                match operations.iter().find(|operation| operation.token == earlier.token) {
+                    Some(operation) if operation.state == OperationState::Running => bail!(
+                        "an earlier run has started this conversion; run `shardloom operations resume {}`",
+                        operation.summary.id
+                    ),
+                    None if earlier.kept == self.kept && earlier.options == self.options => {
+                        self.token = earlier.token;
+                        return Ok(directory);
+                    }
+                    _ => {}
+                }
+            }
+        }
+        directory.write(FILE.into(), |file| serde_json::to_writer(file, self).context(FILE))?;
+        Ok(directory)
     }
 
     pub(crate) fn remove(directory: &BackupDir) -> anyhow::Result<()> {

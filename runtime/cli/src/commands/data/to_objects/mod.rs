@@ -250,23 +250,22 @@ impl ToObjects {
             operation_client::invocation(known_operations, &self.directory, self.options())
         else {
             // Below format level 10, a deploy can still slip in between this check and the undeploy.
-            let (latest, _) = self.plan(client)?;
+            let (mut latest, _) = self.plan(client)?;
             ensure!(
                 latest.kept == plan.kept,
                 "{name} was deployed or rolled back during the check; nothing was changed. Run the command \
                  again"
             );
-            let directory = BackupDir::create(&self.directory)?;
-            latest.write(&directory)?;
+            let directory = latest.save(client, &self.directory)?;
             client.request(&UNDEPLOY, name, &UndeployQuery::default(), &(), LONG_TIMEOUT)?;
             return Ok(Conversion { plan: latest, directory, operation: None, replaces_state: false });
         };
-        let (directory, token) = (BackupDir::create(&self.directory)?, operation_client::random_token()?);
-        plan.token = Some(token);
-        plan.write(&directory)?;
+        plan.token = Some(operation_client::random_token()?);
+        plan.options = self.options();
+        let directory = plan.save(client, &self.directory)?;
         let request = StartOperation {
             kind: OperationType::ToObjects,
-            token,
+            token: plan.token.context("the plan has no token")?,
             workload: Some(name.clone()),
             invocation,
         };
@@ -348,6 +347,7 @@ impl ToObjects {
             was_paused,
             kept: saved_workload,
             token: None,
+            options: Vec::new(),
         };
         Ok((plan, names.into_keys().collect()))
     }
