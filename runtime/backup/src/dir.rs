@@ -126,7 +126,8 @@ impl BackupDir {
 
     /// Returns whether a backup was started here and not finished.
     pub fn is_unfinished(&self) -> bool {
-        self.handle.contains("shards/") && !self.handle.contains(MANIFEST)
+        SUBDIRECTORIES.iter().all(|part| self.handle.contains(&format!("{part}/")))
+            && !self.handle.contains(MANIFEST)
     }
 
     /// Removes the empty subdirectories that [`BackupDir::create`] made, so that the path can be used again.

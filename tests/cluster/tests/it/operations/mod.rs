@@ -265,6 +265,31 @@ fn aborted_conversion_serves_again() {
 }
 
 #[test]
+fn conversion_names_the_key_limit() {
+    with_shop(|cluster| {
+        let key = "k".repeat(1_000);
+        cluster.call(0, "shop", &key, "", format!("set {key} 1").as_bytes())?.ensure_ok()?;
+        check_cli_fails(
+            cluster,
+            &["to-objects", "shop", &directory(cluster, "by-shard")],
+            "exceeds the limit",
+        )
+    });
+}
+
+#[test]
+fn backup_does_not_resume_in_an_unrelated_directory() {
+    with_shop(|cluster| {
+        drop(hold(cluster, &["backup", &directory(cluster, "monday")], "POST /v1/admin/backup/messages")?);
+        let (id, unrelated) =
+            (operation_id(cluster, OperationType::Backup)?, directory(cluster, "unrelated"));
+        std::fs::create_dir_all(format!("{unrelated}/shards"))?;
+        let resume = ["operations", "resume", &id, "--directory", &unrelated];
+        check_cli_fails(cluster, &resume, "does not contain an interrupted backup")
+    });
+}
+
+#[test]
 fn blocked_conversion_names_own_operation() {
     with_shop(|cluster| {
         cluster.deploy("counter", "other", &[])?;

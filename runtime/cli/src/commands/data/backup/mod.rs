@@ -201,12 +201,14 @@ pub(crate) fn resume(
     let (directory, display_path) = (BackupDir::lock(path)?, path.display());
     ensure!(
         ConversionPlan::read(path).is_none(),
-        "this backup is a step of `to-objects`: resume that operation"
+        "{display_path} belongs to a `to-objects` conversion: resume that operation, which `shardloom operations` \
+         lists"
     );
     ensure!(
         directory.is_unfinished(),
-        "{display_path} does not contain an interrupted backup. {}",
-        operation_client::lost_directory_advice(operation)
+        "{display_path} does not contain an interrupted backup. If the backup was repeated or its directory is \
+         lost, run `shardloom operations abort {}`, which deletes nothing",
+        operation.summary.id
     );
     operation_client::abort(client, operation.summary.id)?;
     write_to_directory(global, client, &directory, coverage)

@@ -124,7 +124,8 @@ impl ToObjects {
                     ensure!(
                         running.options == self.options(),
                         "operation {0} was started with other patterns ({1}). Run `shardloom operations resume \
-                         {0}` to keep them, or `shardloom operations abort {0}` and start again",
+                         {0}` to keep them, or `shardloom operations abort {0}` and start again with a new \
+                         directory",
                         running.summary.id,
                         running.options.join(" ")
                     );

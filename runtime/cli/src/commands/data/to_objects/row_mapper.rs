@@ -58,13 +58,20 @@ impl RowMapper<'_> {
         }
         let is_on_shard =
             |key: &str| self.shard_count.is_none_or(|count| shard_of_str(key, count).0 == shard);
-        keys.retain(|key| key.len() <= KEY_BYTES_MAX && is_on_shard(key));
+        keys.retain(|key| is_on_shard(key));
+        let has_match = !keys.is_empty();
+        keys.retain(|key| key.len() <= KEY_BYTES_MAX);
         let describe_row = || {
             let bucket = bucket.map(|bucket| format!(" in bucket {:?}", String::from_utf8_lossy(bucket)));
             format!("row {:?}{}", String::from_utf8_lossy(name), bucket.unwrap_or_default())
         };
         match Vec::from_iter(keys)[..] {
             [key] => Ok(key.to_owned()),
+            [] if has_match => bail!(
+                "the key of {} exceeds the limit of {KEY_BYTES_MAX} bytes for objects; move its data to a shorter \
+                 key, or correct the pattern",
+                describe_row()
+            ),
             [] => bail!(
                 "no pattern maps {} to a key on its shard; add a --row or --bucket pattern for it",
                 describe_row()
