@@ -8,7 +8,7 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
-use rustix::fs::{AtFlags, Dir, Mode, OFlags, major, minor};
+use rustix::fs::{AtFlags, Dir, Mode, OFlags};
 
 /// Owner-only access to directories.
 pub(crate) const DIRECTORY_MODE: u32 = 0o700;
@@ -40,12 +40,17 @@ impl DirHandle {
 
     /// Returns the ID of the process that has locked this directory, if the kernel lists one.
     pub(crate) fn lock_holder(&self) -> Option<u32> {
-        let own = self.0.metadata().ok()?;
-        let identity = format!(" {:02x}:{:02x}:{} ", major(own.dev()), minor(own.dev()), own.ino());
-        // A line has the form `1: FLOCK ADVISORY WRITE PID MAJOR:MINOR:INODE 0 EOF`.
+        let inode = format!(":{} ", self.0.metadata().ok()?.ino());
+        // A line has the form `1: FLOCK ADVISORY WRITE PID MAJOR:MINOR:INODE 0 EOF`. On some file systems,
+        // that device differs from the one in the metadata, so check the process's open files instead.
         let locks = fs::read_to_string("/proc/locks").ok()?;
-        let (before, _) = locks.split_once(&identity)?;
-        before.rsplit(' ').next()?.parse().ok().filter(|id| *id > 0)
+        let lines = locks.lines().filter(|line| line.contains(&inode));
+        lines.filter_map(|line| line.split_whitespace().nth(4)?.parse().ok()).find(|id| self.is_open_in(*id))
+    }
+
+    fn is_open_in(&self, process: u32) -> bool {
+        let Ok(descriptors) = fs::read_dir(format!("/proc/{process}/fd")) else { return false };
+        descriptors.flatten().any(|descriptor| self.is_at(&descriptor.path()).unwrap_or(false))
     }
 
     /// Returns whether `directory` is a directory whose entries are all among `names`.
