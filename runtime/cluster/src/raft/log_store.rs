@@ -27,6 +27,7 @@ use tokio::task::JoinSet;
 use super::config::{Entry, LogId, TypeConfig};
 use super::heartbeats::HeartbeatLedger;
 use super::snapshots::SnapshotStore;
+use crate::ClusterError;
 use crate::clock;
 use crate::formats::{NewerBuildError, OutdatedSignal, highest};
 use crate::slots;
@@ -61,6 +62,13 @@ impl LogStore {
     /// Creates a store on `wal`. Entries from a newer build are reported to `outdated_signal`.
     pub fn new(wal: Wal, outdated_signal: Arc<OutdatedSignal>) -> LogStore {
         LogStore { wal, outdated: outdated_signal, ledger: None, snapshots: None, flushes: JoinSet::new() }
+    }
+
+    /// Converts the error of a read. An entry from a newer build has its own exit code.
+    pub(crate) fn read_failure(&self, error: &StorageError<NodeId>) -> ClusterError {
+        self.outdated
+            .get()
+            .map_or_else(|| ClusterError::Raft { reason: error.to_string() }, ClusterError::Newer)
     }
 
     /// Reports each vote to `ledger`.

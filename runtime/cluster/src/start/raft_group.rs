@@ -96,7 +96,7 @@ pub(super) async fn start_raft_group(
     let mut log = LogStore::new(wal.clone(), outdated_signal.clone())
         .with_ledger(ledger.clone())
         .with_snapshots(snapshots.clone());
-    let initial_log_state = log.get_log_state().await.map_err(|error| raft_error(&error))?;
+    let initial_log_state = log.get_log_state().await.map_err(|error| log.read_failure(&error))?;
     let startup_log_index = initial_log_state.last_log_id.map_or(0, |last| last.index);
     let mut raft_future = pin!(Raft::new(node, Arc::new(config), network, log, machine));
     let raft = loop {
@@ -129,10 +129,10 @@ pub(super) async fn start_raft_group(
     })
 }
 
-/// Returns the last entry of the Raft log. Fails if the log is damaged.
+/// Returns the last entry of the Raft log. Fails if that entry is damaged or from a newer build.
 pub(super) async fn log_end(wal: &Wal) -> Result<Option<LogId>, ClusterError> {
-    let state = LogStore::new(wal.clone(), Arc::default()).get_log_state().await;
-    Ok(state.map_err(|error| ClusterError::Raft { reason: error.to_string() })?.last_log_id)
+    let mut log = LogStore::new(wal.clone(), Arc::default());
+    Ok(log.get_log_state().await.map_err(|error| log.read_failure(&error))?.last_log_id)
 }
 
 /// Makes a readmitted node, which has lost its vote record, follow the leader that readmitted it. The vote is
@@ -196,9 +196,29 @@ pub(super) async fn wait_for_state(
 
 #[cfg(test)]
 mod tests {
+    use openraft::storage::RaftLogStorageExt;
+    use openraft::{CommittedLeaderId, Entry, EntryPayload};
+    use shardloom_control::ControlCommand;
+    use shardloom_control::level::{FormatLevel, LEVEL};
+    use shardloom_control::operations::RaiseLevel;
     use shardloom_store::WalOptions;
 
     use super::*;
+
+    #[tokio::test]
+    async fn last_entry_from_newer_build_is_reported_as_such() {
+        let dir = tempfile::tempdir().unwrap();
+        let (wal, _) = Wal::open(dir.path(), WalOptions::default()).unwrap();
+        let raise = RaiseLevel { level: FormatLevel(LEVEL.0 + 1), proven: vec![NodeId(1)] };
+        let entry = Entry {
+            log_id: LogId::new(CommittedLeaderId::new(1, NodeId(1)), 0),
+            payload: EntryPayload::Normal(ControlCommand::RaiseLevel(raise)),
+        };
+        LogStore::new(wal.clone(), Arc::default()).blocking_append([entry]).await.unwrap();
+        let result = log_end(&wal).await;
+        assert!(matches!(result, Err(ClusterError::Newer(_))), "{result:?}");
+        wal.close().unwrap();
+    }
 
     #[tokio::test]
     async fn adopted_vote_never_goes_back() {

@@ -58,8 +58,8 @@ pub(super) async fn ensure_snapshot(
 
     // The snapshot may be from a term that this node has not seen. It must not follow an earlier leader.
     adopt_vote(wal, Vote::new(last.leader_id.term, last.leader_id.node_id)).await?;
-    let local = log.try_get_log_entries(last.index..=last.index).await.map_err(storage_error)?.pop();
-    let local = local.map(|entry| entry.log_id);
+    let local = log.try_get_log_entries(last.index..=last.index).await;
+    let local = local.map_err(|error| log.read_failure(&error))?.pop().map(|entry| entry.log_id);
     if let Some(uncommitted) = local.filter(|local| *local != last) {
         log.truncate(uncommitted).await.map_err(storage_error)?;
     }

@@ -124,11 +124,12 @@ fn make_leader(cluster: &Cluster, node: usize) -> Result<()> {
     })
 }
 
-/// Checks that a node of the older build exits with `code` and logs `message`.
-fn expect_too_old(cluster: &mut Cluster, node: usize, code: i32, message: &str) -> Result<()> {
+/// Checks that a node of the older build exits with one of these codes, and logs its message.
+fn expect_too_old(cluster: &mut Cluster, node: usize, outcomes: &[(i32, &str)]) -> Result<()> {
     let status = cluster.node_mut(node).wait_for_exit(EXIT_TIMEOUT)?;
     let log = cluster.node(node).log_tail();
-    ensure!(status.code() == Some(code), "the node exited with {status}\n{log}");
+    let outcome = outcomes.iter().find(|(code, _)| status.code() == Some(*code));
+    let (_, message) = outcome.with_context(|| format!("the node exited with {status}\n{log}"))?;
     ensure!(log.contains(message), "the log does not contain {message:?}\n{log}");
     Ok(())
 }
@@ -202,17 +203,22 @@ fn check_downgrade_rejected(cluster: &mut Cluster) -> Result<()> {
     cluster.restart(2)?;
     let disk =
         format!("this data was written by a newer build (formats level {NEWEST}): start the newer binary");
-    expect_too_old(cluster, 2, EXIT_NEWER_BUILD, &disk)?;
-    // Without the marker on disk, the cluster rejects the node.
+    expect_too_old(cluster, 2, &[(EXIT_NEWER_BUILD, &disk)])?;
+    // Without the marker on disk, the cluster rejects the node. But the node reads its last Raft entry before
+    // it contacts the cluster, and stops there if that entry happens to need a newer level.
     let mark = cluster.node(2).data_directory().join("formats");
     fs::remove_file(&mark).with_context(|| mark.display().to_string())?;
     cluster.restart(2)?;
     let rejection = format!("supports formats up to level {OLDER}, but the cluster is at level {NEWEST}");
-    expect_too_old(cluster, 2, 1, &rejection)?;
+    expect_too_old(
+        cluster,
+        2,
+        &[(1, &rejection), (EXIT_NEWER_BUILD, "the Raft log was written by a newer build")],
+    )?;
     start_newer(cluster, 2)?;
     cluster.binary = Some(binary);
     let new_node = cluster.join()?;
-    expect_too_old(cluster, new_node, 1, &rejection)
+    expect_too_old(cluster, new_node, &[(1, &rejection)])
 }
 
 #[test]
