@@ -30,6 +30,11 @@ const SUBDIRECTORIES: [&str; 2] = ["shards", "components"];
 /// The read buffer size.
 const READ_BYTES: usize = 64 << 10;
 
+fn ensure_local(path: &Path) -> anyhow::Result<()> {
+    ensure!(!is_url(path), "{} is a URL, but this command needs a local directory", path.display());
+    Ok(())
+}
+
 #[derive(Debug)]
 pub struct BackupDir {
     path: PathBuf,
@@ -47,21 +52,14 @@ impl BackupDir {
     /// Like [`BackupDir::create`], but the directory may already contain `own_files`.
     pub fn create_beside(path: &Path, own_files: &[&str]) -> anyhow::Result<BackupDir> {
         let display_path = path.display();
-        ensure!(!is_url(path), "{display_path} is a URL, but this command needs a local directory");
+        ensure_local(path)?;
         DirBuilder::new()
             .recursive(true)
             .mode(DIRECTORY_MODE)
             .create(path)
             .with_context(|| display_path.to_string())?;
         let directory = BackupDir::lock(path)?;
-        let is_empty = directory.is_empty_except(own_files).with_context(|| display_path.to_string())?;
-        ensure!(
-            is_empty || !directory.is_unfinished(),
-            "{display_path} is not empty: it contains an incomplete backup, which cannot be restored. If \
-             `shardloom operations` lists its operation as running, resume that. Otherwise, use a new or empty \
-             directory"
-        );
-        ensure!(is_empty, "{display_path} is not empty; use a new directory for each backup");
+        directory.ensure_empty_except(own_files)?;
         for part in SUBDIRECTORIES.into_iter().filter(|part| !directory.handle.contains(part)) {
             directory.handle.create_dir(part).with_context(|| display_path.to_string())?;
         }
@@ -69,6 +67,28 @@ impl BackupDir {
         // contents are protected either way.
         let _ = directory.handle.as_file().set_permissions(Permissions::from_mode(DIRECTORY_MODE));
         Ok(directory)
+    }
+
+    /// Fails if [`BackupDir::create_beside`] would reject the path or its contents. Creates nothing.
+    pub fn check_unused(path: &Path, own_files: &[&str]) -> anyhow::Result<()> {
+        ensure_local(path)?;
+        match path.exists() {
+            true => BackupDir::lock(path)?.ensure_empty_except(own_files),
+            false => Ok(()),
+        }
+    }
+
+    fn ensure_empty_except(&self, own_files: &[&str]) -> anyhow::Result<()> {
+        let display_path = self.path.display();
+        let is_empty = self.is_empty_except(own_files).with_context(|| display_path.to_string())?;
+        ensure!(
+            is_empty || !self.is_unfinished(),
+            "{display_path} is not empty: it contains an incomplete backup, which cannot be restored. If \
+             `shardloom operations` lists its operation as running, resume that. Otherwise, use a new or empty \
+             directory"
+        );
+        ensure!(is_empty, "{display_path} is not empty; use a new directory for each backup");
+        Ok(())
     }
 
     fn is_empty_except(&self, own_files: &[&str]) -> io::Result<bool> {

@@ -1,7 +1,7 @@
 //! Access to the files of an open directory.
 //!
 //! A user can delete or rename a directory while a command is using it, and put another backup at its path.
-//! All access goes through the descriptor, so it never reaches that other backup.
+//! Access through the descriptor never reaches that other backup.
 
 use std::fs::{self, File};
 use std::io;

@@ -40,14 +40,20 @@ pub(crate) fn invocation(
     known_operations.index.map(|since| Invocation { since, directory, options })
 }
 
-/// Explains how to end an operation whose directory is lost, and what that does to the state.
-pub(crate) fn lost_directory_advice(operation: &AdminOperation) -> String {
-    let effect = match operation.replaces_state {
-        true => "leaves its workloads without state",
-        false => "deletes no state in the current phase",
+/// Returns the command that aborts an operation, followed by its effect. Use this in every message that
+/// suggests that command, because the effect depends on the operation's phase.
+pub(crate) fn abort_advice(operation: &AdminOperation) -> String {
+    let effect = match (operation.summary.kind, operation.replaces_state) {
+        (OperationType::Backup, _) => "deletes nothing",
+        (OperationType::ToObjects, false) => "redeploys the workload with its state unchanged",
+        _ => "leaves its workloads without state",
     };
-    let id = operation.summary.id;
-    format!("If the directory is lost, run `shardloom operations abort {id}`, which {effect}")
+    format!("`shardloom operations abort {}`, which {effect}", operation.summary.id)
+}
+
+/// Explains how to end an operation whose directory is lost.
+pub(crate) fn lost_directory_advice(operation: &AdminOperation) -> String {
+    format!("If the directory is lost, run {}", abort_advice(operation))
 }
 
 /// Returns a random token that JSON parsers with 53-bit integers read exactly.
@@ -86,9 +92,12 @@ pub(crate) fn confirm_and_abort(
 ) -> anyhow::Result<()> {
     let id = operation.summary.id;
     if operation.replaces_state {
-        let resume = format!("`shardloom operations resume {id}`");
-        reader
-            .guard(&format!("{} To finish the operation instead, run {resume}.", consequence(operation)))?;
+        let mut warning = consequence(operation);
+        // Without a prompt, the abort proceeds, and the operation can no longer be resumed.
+        if reader == PromptMode::Interactive {
+            warning += &format!(" To finish the operation instead, run `shardloom operations resume {id}`.");
+        }
+        reader.guard(&warning)?;
     }
     let rows_deleted = abort(client, id)?.value.rows_deleted;
     // The operation may have advanced since it was listed.

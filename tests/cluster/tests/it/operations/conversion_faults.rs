@@ -6,7 +6,7 @@ use shardloom_harness::cluster::Cluster;
 use shardloom_harness::until;
 
 use super::stepped::{DEADLINE, SteppedCommand};
-use super::{directory, expect_value, hold, operation_id, release, with_shop};
+use super::{directory, expect_value, hold, operation_id, release, run_suggested_commands, with_shop};
 use crate::backup::{back_up, check_cli_fails};
 
 /// The first request after the command has created its directory.
@@ -46,7 +46,7 @@ fn running_conversion_survives_a_deleted_directory() {
             } else {
                 failed += 1;
                 let id = operation_id(cluster, OperationType::ToObjects).context(stderr.clone())?;
-                ensure!(stderr.contains(&format!("abort {id}` to serve it as before")), "{stderr}");
+                ensure!(stderr.contains(&format!("abort {id}`, which redeploys")), "{stderr}");
                 cluster.cli(&["operations", "abort", &id])?;
                 expect_value(cluster, "5")?;
             }
@@ -70,6 +70,37 @@ fn killed_conversion_can_be_repeated() {
             expect_converted(cluster)?;
             cluster.cli(&["restore", &original, "--workload", "shop"])?;
         }
+        Ok(())
+    });
+}
+
+#[test]
+fn advice_to_change_patterns_keeps_the_state() {
+    with_shop(|cluster| {
+        let original = back_up(cluster, "original")?;
+        let (mut while_reading, mut while_replacing) = (0, 0);
+        for requests in 0.. {
+            let path = directory(cluster, &format!("killed-{requests}"));
+            let Some(mut conversion) = hold_after(cluster, &path, requests)? else { break };
+            conversion.kill()?;
+            let convert = |path: &str| cluster.cli_output(&["to-objects", "shop", path, "--row", "{key}"]);
+            let stderr = String::from_utf8(convert(&path)?.stderr)?;
+            if let Some((_, advice)) = stderr.split_once("To change") {
+                match stderr.contains("the only complete copy") {
+                    true => while_replacing += 1,
+                    false => while_reading += 1,
+                }
+                run_suggested_commands(cluster, advice)?;
+                let output = convert(&format!("{path}-again"))?;
+                ensure!(output.status.success(), "{stderr}{}", String::from_utf8(output.stderr)?);
+            }
+            expect_converted(cluster).context(stderr)?;
+            cluster.cli(&["restore", &original, "--workload", "shop"])?;
+        }
+        ensure!(
+            while_reading > 0 && while_replacing > 0,
+            "kills per phase: {while_reading}, {while_replacing}"
+        );
         Ok(())
     });
 }

@@ -64,6 +64,14 @@ fn operation_id(cluster: &Cluster, kind: OperationType) -> Result<String> {
     Ok(matching_operation.with_context(|| format!("no {kind} is running"))?.summary.id.to_string())
 }
 
+/// Runs each `shardloom` command that `advice` has in backticks. The arguments must need no quotes.
+fn run_suggested_commands(cluster: &Cluster, advice: &str) -> Result<()> {
+    for command in advice.split('`').skip(1).step_by(2).filter_map(|code| code.strip_prefix("shardloom ")) {
+        cluster.cli(&Vec::from_iter(command.split(' ')))?;
+    }
+    Ok(())
+}
+
 fn directory(cluster: &Cluster, name: &str) -> String {
     cluster.directory().join(name).display().to_string()
 }
@@ -265,6 +273,35 @@ fn aborted_conversion_serves_again() {
 }
 
 #[test]
+fn conversion_rejects_its_directory_before_the_prompt() {
+    with_shop(|cluster| {
+        let monday = back_up(cluster, "monday")?;
+        let file = format!("{monday}/manifest.json");
+        for (path, cause) in
+            [(&monday[..], "is not empty"), (&file, &file), ("s3://backups/shop", "is a URL")]
+        {
+            let output = cluster.cli_output(&["to-objects", "shop", path])?;
+            let stderr = String::from_utf8(output.stderr)?;
+            ensure!(!output.status.success() && stderr.contains(cause), "{stderr}");
+            ensure!(!stderr.contains("warning"), "{stderr}");
+        }
+        expect_value(cluster, "5")
+    });
+}
+
+#[test]
+fn scripted_abort_does_not_suggest_resuming() {
+    with_shop(|cluster| {
+        let monday = back_up(cluster, "monday")?;
+        drop(hold(cluster, &["restore", &monday, "--workload", "shop"], RESTORE_ROWS)?);
+        let id = operation_id(cluster, OperationType::Restore)?;
+        let stderr = String::from_utf8(cluster.cli_output(&["operations", "abort", &id])?.stderr)?;
+        ensure!(stderr.contains("without state") && !stderr.contains("resume"), "{stderr}");
+        Ok(())
+    });
+}
+
+#[test]
 fn conversion_names_the_key_limit() {
     with_shop(|cluster| {
         let key = "k".repeat(1_000);
@@ -286,6 +323,22 @@ fn backup_does_not_resume_in_an_unrelated_directory() {
         std::fs::create_dir_all(format!("{unrelated}/shards"))?;
         let resume = ["operations", "resume", &id, "--directory", &unrelated];
         check_cli_fails(cluster, &resume, "does not contain an interrupted backup")
+    });
+}
+
+#[test]
+fn backup_killed_after_its_manifest_is_kept() {
+    with_shop(|cluster| {
+        let monday = directory(cluster, "monday");
+        drop(hold(cluster, &["backup", &monday], "POST /v1/admin/operations/")?);
+        script(cluster, "set ada 6")?;
+        let id = operation_id(cluster, OperationType::Backup)?;
+        let stderr = String::from_utf8(cluster.cli_output(&["operations", "resume", &id])?.stderr)?;
+        ensure!(stderr.contains("contains a finished backup"), "{stderr}");
+        run_suggested_commands(cluster, &stderr)?;
+        ensure!(running_operations(cluster)?.is_empty(), "the advice did not end the operation: {stderr}");
+        cluster.cli(&["restore", &monday, "--workload", "shop"])?;
+        expect_value(cluster, "5")
     });
 }
 

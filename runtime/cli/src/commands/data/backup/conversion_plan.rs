@@ -36,6 +36,11 @@ impl ConversionPlan {
         serde_json::from_reader(File::open(directory.join(FILE)).ok()?).ok()
     }
 
+    /// Fails if `path` is in use, or has files other than a plan.
+    pub(crate) fn check_directory(path: &Path) -> anyhow::Result<()> {
+        BackupDir::check_unused(path, &[FILE])
+    }
+
     /// Saves the plan in a new directory, or in that of a run that was interrupted before it saved any state.
     ///
     /// That run's request to start may still be in flight. An identical conversion therefore takes over its

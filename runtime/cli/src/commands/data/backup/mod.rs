@@ -33,6 +33,7 @@ use self::target::{BackupTarget, FULL_OPTION};
 use super::buckets::{self, ABANDONED_AFTER, RetentionFlags};
 use crate::client::{Client, SHORT_TIMEOUT};
 use crate::global::Global;
+use crate::shell::quote;
 use crate::{bars, operation_client, output, progress};
 
 /// The maximum number of attempts to save all shards, if state is deleted during each one.
@@ -204,11 +205,18 @@ pub(crate) fn resume(
         "{display_path} belongs to a `to-objects` conversion: resume that operation, which `shardloom operations` \
          lists"
     );
+    // The command was interrupted after it had written the manifest, or another backup has replaced this one.
+    ensure!(
+        BackupDir::open(path).is_err(),
+        "{display_path} contains a finished backup, so there is nothing to resume. To check it, run `shardloom \
+         backups verify {}`. To end the operation, run {}",
+        quote(&path.to_string_lossy()),
+        operation_client::abort_advice(operation)
+    );
     ensure!(
         directory.is_unfinished(),
-        "{display_path} does not contain an interrupted backup. If the backup was repeated or its directory is \
-         lost, run `shardloom operations abort {}`, which deletes nothing",
-        operation.summary.id
+        "{display_path} does not contain an interrupted backup. {}",
+        operation_client::lost_directory_advice(operation)
     );
     operation_client::abort(client, operation.summary.id)?;
     write_to_directory(global, client, &directory, coverage)

@@ -3,6 +3,7 @@
 //! The workload is undeployed, backed up, and then restored on its own with its rows converted. The original
 //! state therefore remains in the backup.
 
+mod advice;
 mod row_mapper;
 mod row_pattern;
 
@@ -14,9 +15,7 @@ use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
 use shardloom_api::backup::NAMES;
-use shardloom_api::operations::{
-    OperationList, OperationState, OperationSummary, OperationType, StartOperation,
-};
+use shardloom_api::operations::{OperationList, OperationSummary, OperationType, StartOperation};
 use shardloom_api::restore::Begin;
 use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
@@ -39,7 +38,6 @@ use super::restore::steps::{RowSource, VerifiedBackup};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::global::Global;
 use crate::prompt::PromptMode;
-use crate::shell::quote;
 use crate::{operation_client, output};
 use row_mapper::RowMapper;
 use row_pattern::RowPattern;
@@ -121,14 +119,7 @@ impl ToObjects {
             Some(conversion) => {
                 self.apply_default_patterns(&conversion.plan.kept)?;
                 if let Some(running) = conversion.operation.and_then(|id| known_operations.get(id)) {
-                    ensure!(
-                        running.options == self.options(),
-                        "operation {0} was started with other patterns ({1}). Run `shardloom operations resume \
-                         {0}` to keep them, or `shardloom operations abort {0}` and start again with a new \
-                         directory",
-                        running.summary.id,
-                        running.options.join(" ")
-                    );
+                    ensure!(running.options == self.options(), self.changed_patterns_advice(running));
                 }
                 conversion
             }
@@ -144,6 +135,7 @@ impl ToObjects {
                     };
                     return global.output().print(&json!({ "name": name, "objects": objects }), message);
                 }
+                ConversionPlan::check_directory(&self.directory)?;
                 self.confirm(objects, &senders)?;
                 self.start(client, known_operations, plan)?
             }
@@ -427,37 +419,6 @@ impl ToObjects {
             .and_then(|expected| partial::restore_rows(client, backup, &begin, &expected, rows_of))
             .map_err(|error| self.explain_failure(client, operation, error))?;
         Ok((version, rows))
-    }
-
-    /// Adds the workload's current state to an error. Another command may have ended the operation.
-    fn explain_failure(
-        &self,
-        client: &Client,
-        operation: Option<u64>,
-        error: anyhow::Error,
-    ) -> anyhow::Error {
-        let Some(id) = operation else { return error };
-        let (name, list) = (&self.name, operation_client::list(client).unwrap_or_default());
-        error.context(match list.get(id).map(|operation| (operation.state, operation.replaces_state)) {
-            Some((OperationState::Running, false)) => format!(
-                "{name} stays offline until you run `shardloom operations resume {id}` to convert it, or \
-                 `shardloom operations abort {id}` to serve it as before. Abort if files of the backup are lost. \
-                 Cause"
-            ),
-            Some((OperationState::Running, true)) => {
-                format!("{name} stays offline until you run `shardloom operations resume {id}`, which needs the \
-                 complete backup. Cause")
-            }
-            Some((OperationState::Aborted, false)) => {
-                format!("operation {id} was aborted, which redeployed {name} with its state unchanged")
-            }
-            Some((OperationState::Aborted, true)) => format!(
-                "operation {id} was aborted, which left {name} without state. To recover the original state, \
-                 run `shardloom restore {} --workload {name}`. Cause",
-                quote(&self.directory.to_string_lossy())
-            ),
-            _ => format!("{name} may be offline; run `shardloom operations` to check operation {id}"),
-        })
     }
 }
 
