@@ -41,6 +41,8 @@ describe("operating Durable Objects", () => {
     assert.equal(key, `Store/${unique}${hash(unique).slice(0, 8)}`);
     assert.match(await cluster.command("sql", WORKLOAD, key, "SELECT * FROM _cf_KV"), /price +1\.5/);
     assert.ok((await cluster.command("state", WORKLOAD, key)).includes(name));
+    await assert.rejects(deployment.keyOf(key), /is already a key.*its key is Store\/[0-9a-f]{64}/);
+    assert.match(await deployment.keyOf(`Store/${hash(name)}`), /^Store\/[0-9a-f]{64}$/);
     await assert.rejects(deployment.keyOf("store/a"), /must start with a class of this version: Store\//);
   });
 
@@ -83,14 +85,30 @@ describe("operating Durable Objects", () => {
         ["timers", WORKLOAD, name, "--retry-all"],
       ];
       for (const words of commands) await assert.rejects(cluster.command(...words), advice, words.join(" "));
+      await assert.rejects(cluster.command("erase", WORKLOAD, name), /warning: .* is not the key of a Durable Object/);
     }
     assert.equal(await cluster.command("objects", WORKLOAD), objects);
     await assert.rejects(cluster.command("restore", backup, "--workload", "sequences", "--key", key), /its objects are in sequences-objects/);
   });
 
+  it("erases data under an invalid key", async () => {
+    await cluster.command("send", WORKLOAD, "Store/stray", "--method", "unknown");
+    assert.match(await cluster.command("erase", WORKLOAD, "Store/stray"), /erased Store\/stray/);
+  });
+
   it("stores nothing for an object that is only read", async () => {
     await run("mistyped", ["get", "price"], ["list"], ["getAlarm"], ["delete", "price"]);
     assert.ok(!(await cluster.command("objects", WORKLOAD)).includes(await deployment.keyOf("Store/mistyped")));
+  });
+
+  it("rejects edits of the SDK's rows", async () => {
+    await run("rows", ["put", "price", "number"]);
+    const key = await deployment.keyOf("Store/rows");
+    const rows = await cluster.command("state", WORKLOAD, key);
+    for (const edit of [["--set", "price=7"], ["--set", "name=other"], ["--delete", "name"]]) {
+      await assert.rejects(cluster.command("state", WORKLOAD, key, ...edit), /nothing was changed.*`shardloom sql .* --write/);
+    }
+    assert.equal(await cluster.command("state", WORKLOAD, key), rows);
   });
 
   it("edits a value with SQL, and undoes that from history", async () => {

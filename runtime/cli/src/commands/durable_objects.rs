@@ -35,10 +35,8 @@ pub(super) fn check_key(client: &Client, workload: &str, key: &str) -> anyhow::R
     if is_object_key(key) {
         return Ok(());
     }
-    // The command's own request reports an unreachable cluster or a rejected token.
-    let Ok(deployed) = client.read(&LIST) else { return Ok(()) };
-    let found = deployed.value.iter().find(|other| other.name == workload);
-    let classes = Vec::from_iter(found.into_iter().flat_map(|found| classes(&found.spec)));
+    let spec = deployed_spec(client, workload);
+    let classes = Vec::from_iter(spec.iter().flat_map(classes));
     let name = match (&classes[..], key.split_once('/')) {
         ([], _) => return Ok(()),
         _ if let Some(correct) = correct_key(&classes, key) => {
@@ -60,6 +58,26 @@ pub(super) fn check_key(client: &Client, workload: &str, key: &str) -> anyhow::R
          the key for a name, run `shardloom call {workload} {} --method key`",
         quote(&name)
     )
+}
+
+/// Fails if `workload` runs Durable Objects. Their rows belong to the SDK, and the program never reads them.
+pub(super) fn check_row_edit(client: &Client, workload: &str, key: &str) -> anyhow::Result<()> {
+    if !deployed_spec(client, workload).is_some_and(|spec| has_classes(&spec)) {
+        return Ok(());
+    }
+    check_key(client, workload, key)?;
+    bail!(
+        "the rows of a Durable Object are not the program's storage; nothing was changed. Its key-value \
+         storage is the table _cf_KV. To edit that, run `shardloom sql {workload} {} --write STATEMENT`",
+        quote(key)
+    )
+}
+
+/// Returns `None` after an error, because the command's own request reports an unreachable cluster or a
+/// rejected token.
+fn deployed_spec(client: &Client, workload: &str) -> Option<WorkloadSpec> {
+    let deployed = client.read(&LIST).ok()?.value;
+    deployed.into_iter().find(|other| other.name == workload).map(|found| found.spec)
 }
 
 /// Replaces the error of a request for one object if the key is at fault.

@@ -63,10 +63,13 @@ export const idFromName = (className, name) => new DurableObjectId(className, wi
 /** @param {string} className */
 export const newUniqueId = (className) => new DurableObjectId(className, withChecksum(className, randomKey(UNIQUE_DIGITS / 2).toHex()));
 
+/** @type {(className: string, text: string) => boolean} */
+export const isId = (className, text) => text.length === ID_DIGITS && text === withChecksum(className, text);
+
 /** @type {(className: string, text: string) => DurableObjectId} */
 export function idFromString(className, text) {
   const digits = text.toLowerCase();
   if (!/^[0-9a-f]{64}$/.test(digits)) throw new TypeError("Invalid Durable Object ID: must be 64 hex digits");
-  if (digits !== withChecksum(className, digits)) throw new TypeError("Durable Object ID is not valid for this namespace.");
+  if (!isId(className, digits)) throw new TypeError("Durable Object ID is not valid for this namespace.");
   return new DurableObjectId(className, digits);
 }

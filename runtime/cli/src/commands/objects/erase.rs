@@ -31,13 +31,21 @@ pub struct Erase {
 impl Erase {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let (client, Erase { workload, key, yes }) = (global.client()?, self);
-        PromptMode::detect(yes).guard(&format!(
-            "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
-        ))?;
+        // An invalid key is rejected only if it has no data, because `send` can leave messages under any key.
+        let key_check = durable_objects::check_key(&client, &workload, &key);
+        PromptMode::detect(yes).guard(&match key_check {
+            Ok(()) => format!(
+                "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
+            ),
+            Err(_) => format!(
+                "{key:?} is not the key of a Durable Object in {workload}. This erases only data that is stored \
+                 under that invalid key."
+            ),
+        })?;
         let response =
             client.request(&ERASE, &workload, &(), &objects::Erase { key: key.clone() }, LONG_TIMEOUT)?;
         if !response.value.kept_anything {
-            durable_objects::check_key(&client, &workload, &key)?;
+            key_check?;
         }
         global.output().print(&response.json, || match response.value.kept_anything {
             true => format!("erased {key} from {workload}"),

@@ -146,7 +146,7 @@ impl State {
         let deletions = self.delete.iter().map(|key| row(key.clone(), None));
         let request = RowPatch { key: self.key.clone(), changes: set.chain(deletions).collect() };
         let client = global.client()?;
-        durable_objects::check_key(&client, &self.workload, &self.key)?;
+        durable_objects::check_row_edit(&client, &self.workload, &self.key)?;
         let response = client.request(&EDIT_ROWS, &self.workload, &(), &request, LONG_TIMEOUT)?;
         global.output().print(&response.json, || {
             format!(

@@ -6,7 +6,7 @@ import { fail } from "../../fail.js";
 import { Failed, Invalid } from "../../failure.js";
 import { report } from "../../mistake.js";
 import { encode } from "../../utf8.js";
-import { idFromName, keyOf } from "../id.js";
+import { idFromName, isId, keyOf } from "../id.js";
 import { ALARM } from "../storage/alarm.js";
 import { answerCall } from "./calls.js";
 import { Session } from "./session.js";
@@ -25,6 +25,18 @@ function parseKey(classes, key) {
   const Class = classes.get(className);
   if (Class && rest.length > 0) return { Class, className, suffix: rest.join("/") };
   throw new Invalid(`the key ${JSON.stringify(key)} must start with a class of this version: ${[...classes.keys()].map((name) => `${name}/`).join(", ")}`);
+}
+
+/**
+ * @param {Classes} classes
+ * @param {string} name `CLASS/NAME`
+ */
+function keyOfName(classes, name) {
+  const { className, suffix } = parseKey(classes, name);
+  const key = keyOf(idFromName(className, suffix));
+  // A script that converts twice would otherwise act on another object.
+  if (isId(className, suffix)) throw new Invalid(`${name} is already a key. If the program uses that ID as a name, its key is ${key}`);
+  return key;
 }
 
 /** @type {(session: Session, invocation: Invocation) => Promise<Uint8Array | void>} */
@@ -62,10 +74,7 @@ export function serveObjects(exported) {
   async function handle(invocation) {
     const { hook, from, request } = invocation;
     if (hook === "authorize") return { headers: acceptHeaders(invocation), body: NO_BYTES };
-    if (request.method === "key") {
-      const { className, suffix } = parseKey(classes, request.key);
-      return { headers: [], body: encode(`${keyOf(idFromName(className, suffix))}\n`) };
-    }
+    if (request.method === "key") return { headers: [], body: encode(`${keyOfName(classes, request.key)}\n`) };
     expectEvent(invocation);
     const session = (resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined));
     try {
