@@ -137,9 +137,10 @@ export function classScenarios(host) {
     const ada = await join(probe, "ada");
     await probe.say();
     const bob = await probe.$connect({ name: "b ö&b" });
+    // `onConnect` runs after the handshake, and a socket gets only the frames that commit after it.
+    assert.deepEqual(await nextJson(bob), { count: 1 });
     const utf8 = new Uint8Array([104, 105]);
     for (const data of ["hi", utf8, "", "others", "end"]) await ada.send(data);
-    assert.deepEqual(await nextJson(bob), { count: 1 });
     for (const data of ["hi", utf8, "", "others", "end"]) assert.deepEqual(await bob.next(), data);
     // A broadcast includes the sender, unless it is excepted.
     for (const data of ['{"count":1}', "hi", utf8, "", "end"]) assert.deepEqual(await ada.next(), data);
