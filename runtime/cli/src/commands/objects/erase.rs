@@ -38,8 +38,8 @@ impl Erase {
                 "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
             ),
             Err(_) => format!(
-                "{key:?} is not the key of a Durable Object in {workload}. This erases only data that is stored \
-                 under that invalid key."
+                "{key:?} is not the key of a Durable Object in {workload}. This permanently erases any data \
+                 that is stored under that invalid key."
             ),
         })?;
         let response =
