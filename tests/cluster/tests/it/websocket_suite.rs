@@ -1,4 +1,4 @@
-//! WebSocket conformance, tested with the third-party Autobahn suite.
+//! WebSocket conformance, tested mostly with the third-party Autobahn suite.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -9,6 +9,8 @@ use serde_json::{Value, json};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::capability::Capability;
 use shardloom_harness::cluster::with_cluster;
+use shardloom_harness::http::call_path;
+use shardloom_harness::live::socket::Socket;
 
 use crate::upgrades::wait_for_latest_format_level;
 
@@ -46,6 +48,22 @@ fn passes_autobahn() {
             .collect();
         ensure!(failures.is_empty(), "{failures:?}");
         ensure!(cases.len() == CASE_COUNT, "{} cases ran", cases.len());
+        Ok(())
+    });
+}
+
+/// Autobahn's cases 5.19 and 5.20 expect this order, but try it only once each.
+#[test]
+fn reply_never_overtakes_an_earlier_pong() {
+    with_cluster(ClusterOptions::new(1), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        cluster.deploy("live", "live", &["--state-scope", "object"])?;
+        let path = call_path("live", "a", "echo");
+        let mut socket = Socket::open_path(cluster.node(0).addresses.http, &path, ("x-topics", "none"))?;
+        for pings in (1..=5).cycle().take(2_000) {
+            let pongs = socket.count_pongs_before_reply(pings, "hello")?;
+            ensure!(pongs == pings, "the reply arrived after {pongs} of {pings} pongs");
+        }
         Ok(())
     });
 }

@@ -1,6 +1,7 @@
 //! A WebSocket to a room.
 
 use std::net::{SocketAddr, TcpStream};
+use std::time::Instant;
 
 use anyhow::{Result, anyhow, bail};
 use tokio_tungstenite::tungstenite::{self, ClientRequestBuilder, Error, Message, WebSocket};
@@ -42,6 +43,25 @@ impl Socket {
             Err(Error::Io(error)) if is_timeout(&error) => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// Sends `pings` pings and then `text` in one write. Returns the number of pongs that precede the reply.
+    pub fn count_pongs_before_reply(&mut self, pings: usize, text: &str) -> Result<usize> {
+        for _ in 0..pings {
+            self.0.write(Message::Ping("ping".into()))?;
+        }
+        self.send(text)?;
+        let (deadline, mut pongs) = (Instant::now() + REPLY_TIMEOUT, 0);
+        while Instant::now() < deadline {
+            match self.0.read() {
+                Ok(Message::Pong(_)) => pongs += 1,
+                Ok(Message::Text(_)) => return Ok(pongs),
+                Ok(_) => {}
+                Err(Error::Io(error)) if is_timeout(&error) => {}
+                Err(error) => return Err(error.into()),
+            }
+        }
+        bail!("no reply to {text:?} within {REPLY_TIMEOUT:?}")
     }
 
     /// Sends a close frame. The node acknowledges it by closing the socket.

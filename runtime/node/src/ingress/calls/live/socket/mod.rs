@@ -70,6 +70,12 @@ struct Outbox {
     stop_calls: CancellationToken,
 }
 
+/// An input of the writing side that can result from a client's message.
+enum Output {
+    Reply(Option<CallReply>),
+    Update(SubscriptionUpdate),
+}
+
 /// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and
 /// `first` is the reply to that request.
 pub(crate) async fn serve(
@@ -176,22 +182,45 @@ async fn write_messages(
     // them.
     let mut close_answer = None;
     let reason = loop {
-        tokio::select! {
-            Some(payload) = outbox.pings.recv() => writer.pong(payload).await?,
-            reply = outbox.replies.recv() => match (reply, &mut close_answer) {
-                (Some(Ok(reply)), _) => {
-                    awaits_connect_reply = false;
-                    writer.send(reply).await?;
+        let output = tokio::select! {
+            Some(payload) = outbox.pings.recv() => {
+                writer.pong(payload).await?;
+                continue;
+            }
+            _ = ping_ticks.tick() => {
+                writer.ping().await?;
+                continue;
+            }
+            end = &mut outbox.read_end, if close_answer.is_none() => match end {
+                Ok(close @ ReadEnd::Close(_)) => {
+                    close_answer = Some(close);
+                    continue;
                 }
-                (Some(Err(reason)), _) => return Ok(Some(reason)),
-                // The reader has ended, and all of its messages have run.
-                (None, answer) => match answer.take().or_else(|| outbox.read_end.try_recv().ok()) {
-                    Some(ReadEnd::Close(reason)) => break reason,
-                    Some(ReadEnd::Disconnected) | None => return Ok(None),
-                },
+                Ok(ReadEnd::Disconnected) | Err(_) => return Ok(None),
             },
-            Some(update) = updates.next(), if !(has_connected && awaits_connect_reply) => match update {
-                SubscriptionUpdate::Events(events) => writer.send(events.into_iter().map(|(_, event)| event.into())).await?,
+            reply = outbox.replies.recv() => Output::Reply(reply),
+            Some(update) = updates.next(), if !(has_connected && awaits_connect_reply) => Output::Update(update),
+        };
+        // A message's effects must not overtake the pong of an earlier ping, but `select!` picks at random.
+        // The channel holds at most one ping.
+        if let Ok(payload) = outbox.pings.try_recv() {
+            writer.pong(payload).await?;
+        }
+        match output {
+            Output::Reply(Some(Ok(reply))) => {
+                awaits_connect_reply = false;
+                writer.send(reply).await?;
+            }
+            Output::Reply(Some(Err(reason))) => return Ok(Some(reason)),
+            // The reader has ended, and all of its messages have run.
+            Output::Reply(None) => match close_answer.take().or_else(|| outbox.read_end.try_recv().ok()) {
+                Some(ReadEnd::Close(reason)) => break reason,
+                Some(ReadEnd::Disconnected) | None => return Ok(None),
+            },
+            Output::Update(update) => match update {
+                SubscriptionUpdate::Events(events) => {
+                    writer.send(events.into_iter().map(|(_, event)| event.into())).await?;
+                }
                 SubscriptionUpdate::Closed(other) if other != socket => {}
                 SubscriptionUpdate::Heartbeat(_) => {}
                 SubscriptionUpdate::Connected => has_connected = true,
@@ -199,18 +228,10 @@ async fn write_messages(
                 SubscriptionUpdate::State(..) | SubscriptionUpdate::Closed(_) => break CloseReason::reload(),
                 SubscriptionUpdate::End(end) => break end.into(),
             },
-            _ = ping_ticks.tick() => writer.ping().await?,
-            end = &mut outbox.read_end, if close_answer.is_none() => match end {
-                Ok(close @ ReadEnd::Close(_)) => close_answer = Some(close),
-                Ok(ReadEnd::Disconnected) | Err(_) => return Ok(None),
-            },
         }
     };
     // The client may reconnect and read the state, and no message of this connection should run after that.
     outbox.stop_calls.cancel();
-    while let Ok(payload) = outbox.pings.try_recv() {
-        writer.pong(payload).await?;
-    }
     let deadline = Instant::now() + CALL_GRACE;
     while let Ok(Some(Ok(reply))) = tokio::time::timeout_at(deadline, outbox.replies.recv()).await {
         writer.send(reply).await?;
