@@ -367,8 +367,7 @@ impl Restore {
         } else if self.workload.iter().all(|name| status.fences.has_held_since(&manifest.fences, name)) {
             "Writes have been fenced since then, so this discards only changes by operators".to_owned()
         } else {
-            "No fence has held since then, so any later changes, including pending messages, will be lost"
-                .to_owned()
+            "Any later changes, including pending messages, will be lost".to_owned()
         };
         PromptMode::detect(self.yes)
             .guard(&format!("{target} will be replaced from the backup taken at {time}. {loss}."))
