@@ -91,9 +91,13 @@ describe("operating Durable Objects", () => {
     await assert.rejects(cluster.command("restore", backup, "--workload", "sequences", "--key", key), /its objects are in sequences-objects/);
   });
 
-  it("erases data under an invalid key", async () => {
+  it("erases data under a name, but fails because the object remains", async () => {
+    await run("stray", ["put", "price", "number"]);
     await cluster.command("send", WORKLOAD, "Store/stray", "--method", "unknown");
-    assert.match(await cluster.command("erase", WORKLOAD, "Store/stray"), /erased Store\/stray/);
+    const erase = () => cluster.command("erase", WORKLOAD, "Store/stray");
+    await assert.rejects(erase(), /warning: .* permanently erases .*--method key`\n.*was erased, but no Durable Object was/);
+    await assert.rejects(erase(), /nothing was changed/);
+    assert.deepEqual(await run("stray", ["get", "price"]), ["number 1.5"]);
   });
 
   it("stores nothing for an object that is only read", async () => {

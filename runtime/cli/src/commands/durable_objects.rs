@@ -27,37 +27,53 @@ pub(super) fn has_classes(spec: &WorkloadSpec) -> bool {
     classes(spec).next().is_some()
 }
 
-/// Fails if `workload` runs Durable Objects, and the Worker could never reach `key`: it has a name in place
-/// of an ID, or is mistyped.
+/// A key that the Worker could never reach: it has a name in place of an ID, or is mistyped.
+pub(super) struct InvalidKey {
+    problem: String,
+    /// How to find the intended key.
+    advice: String,
+}
+
+impl InvalidKey {
+    /// Returns `None` if `key` is valid, or if `workload` does not run Durable Objects.
+    pub(super) fn detect(client: &Client, workload: &str, key: &str) -> Option<InvalidKey> {
+        if is_object_key(key) {
+            return None;
+        }
+        let spec = deployed_spec(client, workload).filter(has_classes)?;
+        let classes = Vec::from_iter(classes(&spec));
+        let (detail, advice) = if let Some(correct) = correct_key(&classes, key) {
+            ("", format!("Its ID belongs to {correct}"))
+        } else if resembles_id(key) {
+            // The method `key` would take this ID for a name, and return the key of another object.
+            let advice = format!("To list the keys, run `shardloom objects {workload}`");
+            (": its ID is mistyped or belongs to an unknown class", advice)
+        } else {
+            let name = match (&classes[..], key.split_once('/')) {
+                (_, Some((class, _))) if classes.contains(&class) => key.to_owned(),
+                ([class], None) => format!("{class}/{key}"),
+                _ => "CLASS/NAME".to_owned(),
+            };
+            let command = format!("shardloom call {workload} {} --method key", quote(&name));
+            (", which has the form CLASS/ID", format!("To print the key for a name, run `{command}`"))
+        };
+        Some(InvalidKey { problem: format!("{key:?} is not the key of a Durable Object{detail}"), advice })
+    }
+
+    /// Returns a message with the problem, the command's `effect` and the advice.
+    pub(super) fn explain(&self, effect: &str) -> String {
+        format!("{}; {effect}. {}", self.problem, self.advice)
+    }
+}
+
+/// Fails if `key` is an [`InvalidKey`].
 ///
 /// This costs a request. Call it before a write, and after a read that found nothing.
 pub(super) fn check_key(client: &Client, workload: &str, key: &str) -> anyhow::Result<()> {
-    if is_object_key(key) {
-        return Ok(());
+    match InvalidKey::detect(client, workload, key) {
+        Some(invalid) => bail!(invalid.explain("nothing was changed")),
+        None => Ok(()),
     }
-    let spec = deployed_spec(client, workload);
-    let classes = Vec::from_iter(spec.iter().flat_map(classes));
-    let name = match (&classes[..], key.split_once('/')) {
-        ([], _) => return Ok(()),
-        _ if let Some(correct) = correct_key(&classes, key) => {
-            bail!(
-                "{key:?} is not the key of a Durable Object; nothing was changed. Its ID belongs to {correct}"
-            )
-        }
-        // The method `key` would take this ID for a name, and return the key of another object.
-        _ if resembles_id(key) => bail!(
-            "{key:?} is not the key of a Durable Object: its ID is mistyped or belongs to an unknown class. \
-             Nothing was changed. To list the keys, run `shardloom objects {workload}`"
-        ),
-        (_, Some((class, _))) if classes.contains(&class) => key.to_owned(),
-        ([class], None) => format!("{class}/{key}"),
-        _ => "CLASS/NAME".to_owned(),
-    };
-    bail!(
-        "{key:?} is not the key of a Durable Object, which has the form CLASS/ID; nothing was changed. To print \
-         the key for a name, run `shardloom call {workload} {} --method key`",
-        quote(&name)
-    )
 }
 
 /// Fails if `workload` runs Durable Objects. Their rows belong to the SDK, and the program never reads them.

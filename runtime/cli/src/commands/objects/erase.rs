@@ -1,10 +1,11 @@
 //! `shardloom erase`: deletes one object.
 
+use anyhow::bail;
 use clap::Args;
 use shardloom_api::objects::{self, ERASE};
 
 use crate::client::LONG_TIMEOUT;
-use crate::commands::durable_objects;
+use crate::commands::durable_objects::InvalidKey;
 use crate::global::Global;
 use crate::prompt::PromptMode;
 
@@ -31,21 +32,22 @@ pub struct Erase {
 impl Erase {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let (client, Erase { workload, key, yes }) = (global.client()?, self);
-        // An invalid key is rejected only if it has no data, because `send` can leave messages under any key.
-        let key_check = durable_objects::check_key(&client, &workload, &key);
-        PromptMode::detect(yes).guard(&match key_check {
-            Ok(()) => format!(
-                "This permanently erases the state, timers and pending messages of {key:?} in {workload}."
-            ),
-            Err(_) => format!(
-                "{key:?} is not the key of a Durable Object in {workload}. This permanently erases any data \
-                 that is stored under that invalid key."
+        // An invalid key is still erased, because `send` can leave messages under any key.
+        let invalid_key = InvalidKey::detect(&client, &workload, &key);
+        PromptMode::detect(yes).guard(&match &invalid_key {
+            Some(invalid) => invalid.explain("this permanently erases only data under that invalid key"),
+            None => format!(
+                "This permanently erases the state, history, timers and pending messages of {key:?} in {workload}."
             ),
         })?;
         let response =
             client.request(&ERASE, &workload, &(), &objects::Erase { key: key.clone() }, LONG_TIMEOUT)?;
-        if !response.value.kept_anything {
-            key_check?;
+        // A script must not conclude that the intended object is gone.
+        if let Some(invalid) = invalid_key {
+            bail!(invalid.explain(match response.value.kept_anything {
+                true => "the data under that key was erased, but no Durable Object was",
+                false => "nothing was changed",
+            }));
         }
         global.output().print(&response.json, || match response.value.kept_anything {
             true => format!("erased {key} from {workload}"),
