@@ -107,6 +107,9 @@ impl Cluster {
     /// Waits until all shards are served, enough nodes vote, and the shard map is stable. Guests lose their
     /// in-memory state when a shard moves.
     ///
+    /// A restarted node may still own no shards afterwards. It gets none for three seconds after it last
+    /// reported that it is compiling, which is longer than [`SETTLED`].
+    ///
     /// Fails early if a node exits.
     pub fn wait_until_settled(&mut self, timeout: Duration) -> Result<()> {
         let mut previous_view: Option<(Instant, Vec<Shard>)> = None;

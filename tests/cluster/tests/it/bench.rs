@@ -3,10 +3,10 @@
 use std::io::{BufRead, BufReader, Read};
 use std::process::{Child, Stdio};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, with_cluster};
+use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::tool;
 
 /// Number of keys to call.
@@ -151,11 +151,26 @@ fn reported_calls_match_guest_count() {
     });
 }
 
+/// Waits until the node owns one of the keys, so that killing it affects calls that go to their owners.
+fn wait_until_owner(cluster: &mut Cluster, index: usize) -> Result<()> {
+    cluster.wait("the node to own one of the keys", READY_TIMEOUT, |cluster| {
+        for key in 0..KEYS {
+            let reply = cluster.call(index, "counter", &format!("k-{key}"), "get", b"")?.ensure_ok()?;
+            if cluster.owner_of(&reply)? == index {
+                return Ok(());
+            }
+        }
+        bail!("other nodes own all keys")
+    })?;
+    cluster.wait_until_settled(READY_TIMEOUT)
+}
+
 #[test]
 fn reports_failures_when_node_dies() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;
         for route in ["all", "owner"] {
+            wait_until_owner(cluster, 2)?;
             let total_before = guest_total(cluster)?;
             let args = ["--clients", "8", "--seconds", "8", "--warm-up", "0", "--through", route];
             let (child, line) = start_bench(cluster, &args)?;
@@ -179,8 +194,7 @@ fn reports_failures_when_node_dies() {
                 "through {route}, {guest_count} calls were counted, {ok} reported and {unknown} unknown: {lane:#}"
             );
             cluster.restart(2)?;
-            cluster.wait_for_members(3, shardloom_harness::cluster::READY_TIMEOUT)?;
-            cluster.wait_until_settled(shardloom_harness::cluster::READY_TIMEOUT)?;
+            cluster.wait_for_members(3, READY_TIMEOUT)?;
         }
         Ok(())
     });
