@@ -30,7 +30,7 @@ pub(super) fn has_classes(spec: &WorkloadSpec) -> bool {
 /// A key that the Worker could never reach: it has a name in place of an ID, or is mistyped.
 pub(super) struct InvalidKey {
     problem: String,
-    /// How to find the intended key.
+    /// Instructions for finding the intended key.
     advice: String,
 }
 

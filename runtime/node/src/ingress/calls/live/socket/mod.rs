@@ -70,7 +70,7 @@ struct Outbox {
     stop_calls: CancellationToken,
 }
 
-/// An input of the writing side that can result from a client's message.
+/// A reply or update that is ready to be written. Either can result from a client's message.
 enum Output {
     Reply(Option<CallReply>),
     Update(SubscriptionUpdate),
