@@ -2,7 +2,7 @@
 
 import { spawn } from "node:child_process";
 import { once } from "node:events";
-import { existsSync, mkdtempSync, openSync, readFileSync, rmSync } from "node:fs";
+import { existsSync, mkdtempSync, openSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
@@ -128,6 +128,23 @@ export class Nodes {
   /** Returns a node's process ID. */
   pid(/** @type {number} */ index) {
     return this.#processes[index]?.pid;
+  }
+
+  /**
+   * Pauses a node, and waits until all its threads have stopped. The kernel delivers SIGSTOP to one thread, and
+   * the others can answer requests until that thread is scheduled.
+   */
+  async pause(/** @type {number} */ index) {
+    this.#processes[index]?.kill("SIGSTOP");
+    const tasks = `/proc/${this.pid(index)}/task`;
+    const isStopped = (/** @type {string} */ task) =>
+      /^State:\s+T/m.test(readFileSync(join(tasks, task, "status"), "utf8"));
+    await until("every thread to stop", () => readdirSync(tasks).every(isStopped));
+  }
+
+  /** Resumes a paused node. */
+  resume(/** @type {number} */ index) {
+    this.#processes[index]?.kill("SIGCONT");
   }
 
   /** Kills one, as a power cut would. */

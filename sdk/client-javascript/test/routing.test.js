@@ -93,7 +93,7 @@ describe("routing", { timeout: 180_000 }, () => {
   it("falls back from a hung or dead owner, and executes the call once", async () => {
     const clients = [new Client(urls, { token }), new Client(urls, { token })];
     const owned = await Promise.all(clients.map((client) => keyOn(client, urls[2])));
-    const faults = [() => process.kill(cluster.pid(2), "SIGSTOP"), () => cluster.kill(2)];
+    const faults = [() => cluster.pause(2), () => cluster.kill(2)];
     for (const [index, client] of clients.entries()) {
       await faults[index]();
       const reply = await add(client, owned[index]);
@@ -107,13 +107,13 @@ describe("routing", { timeout: 180_000 }, () => {
   it("leaves an owner that has lost its lease", async () => {
     const client = new Client(urls, { token });
     const key = await keyOn(client, urls[1]);
-    process.kill(cluster.pid(0), "SIGSTOP");
+    await cluster.pause(0);
     const reply = add(client, key);
     try {
       await until("a direct attempt", () => receiver === urls[1]);
       await until("a fallback", () => receiver === urls[0]);
     } finally {
-      process.kill(cluster.pid(0), "SIGCONT");
+      cluster.resume(0);
     }
     assert.equal((await reply).text(), "2");
   });

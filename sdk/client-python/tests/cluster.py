@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 import subprocess
 import tempfile
 import time
@@ -48,6 +49,19 @@ class Cluster:
     def command(self, *arguments):
         command = [BINARY, *arguments, "--json", "--server", self.urls[0]]
         return json.loads(subprocess.run(command, env=self._env, check=True, capture_output=True).stdout)
+
+    def pause(self, index):
+        """Returns when all threads have stopped. They can answer requests for a moment after the signal."""
+        node = self.processes[index]
+        node.send_signal(signal.SIGSTOP)
+        until(lambda: os.waitid(os.P_PID, node.pid, os.WSTOPPED | os.WNOHANG | os.WNOWAIT))
+
+    def resume(self, index):
+        self.processes[index].send_signal(signal.SIGCONT)
+
+    def kill(self, index):
+        self.processes[index].kill()
+        self.processes[index].wait()
 
     def _start(self, host, *flags):
         command = [BINARY, "node", "--data", self._directory / host, "--name", f"node-{host[-1]}", *flags]

@@ -122,7 +122,6 @@ class ClusterPinning(ServerTestCase):
         # Only the second request carries the ID, which must not prevent the replay.
         first, replay = (client.call("words", "k", "add", idempotency_key="i") for _ in range(2))
         self.assertEqual(first.body, replay.body)
-        own.processes[0].kill()
-        own.processes[0].wait()
+        own.kill(0)
         with self.assertRaisesRegex(Unavailable, "wrong-cluster"):
             client.call("words", "k", "add")

@@ -1,7 +1,6 @@
 """Routing against a cluster of three nodes, and the router's caches."""
 
 import itertools
-import signal
 import unittest
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
@@ -92,8 +91,8 @@ class ClusterRouting(unittest.TestCase):
     def test_unresponsive_owner_falls_back_and_executes_once(self):
         clients = [self.client(), self.client()]
         owned = [key_on(client, self.urls[2]) for client in clients]
-        for client, key, fault in zip(clients, owned, [signal.SIGSTOP, signal.SIGKILL], strict=True):
-            self.cluster.processes[2].send_signal(fault)
+        for client, key, fault in zip(clients, owned, [self.cluster.pause, self.cluster.kill], strict=True):
+            fault(2)
             reply = add(client, key)
             self.assertEqual(reply.text, "2")
             self.assertGreater(reply.tries, 1)
@@ -102,12 +101,12 @@ class ClusterRouting(unittest.TestCase):
         # Without its peers, the second node responds but loses its lease.
         client = self.client()
         key = key_on(client, self.urls[1])
-        self.cluster.processes[0].send_signal(signal.SIGSTOP)
+        self.cluster.pause(0)
         with ThreadPoolExecutor() as pool:
             pending = pool.submit(add, client, key)
             until(lambda: self.receiver == self.urls[1])
             until(lambda: self.receiver == self.urls[0])
-            self.cluster.processes[0].send_signal(signal.SIGCONT)
+            self.cluster.resume(0)
             self.assertEqual(pending.result().text, "2")
 
 

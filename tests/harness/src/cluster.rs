@@ -243,7 +243,7 @@ impl Cluster {
         self.wait_until_served(timeout)
     }
 
-    /// Pauses a node with SIGSTOP.
+    /// Pauses a node with SIGSTOP, and waits until all its threads have stopped.
     pub fn pause(&self, index: usize) -> Result<()> {
         self.nodes[index].pause()
     }

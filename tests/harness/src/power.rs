@@ -7,17 +7,13 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
 use crate::cluster::Cluster;
 use crate::mount::{Mount, image_path};
 use crate::tool::run;
-use crate::wait::until;
 
-/// The time allowed for all threads of a process to stop. An fdatasync in progress must finish first.
-const HALT_TIMEOUT: Duration = Duration::from_secs(30);
 /// The maximum number of attempts to copy an image that keeps changing.
 const COPIES_MAX: usize = 10;
 /// A marker file that is never synced.
@@ -33,14 +29,11 @@ pub fn cut(cluster: &mut Cluster) -> Result<()> {
     nodes.iter().try_for_each(|index| {
         fs::write(cluster.node(*index).data_directory().join(UNSYNCED), UNSYNCED_CONTENTS)
     })?;
-    nodes.iter().try_for_each(|index| cluster.pause(*index))?;
+    nodes.iter().try_for_each(|index| cluster.node(*index).start_pause())?;
     let images: Vec<PathBuf> =
         nodes.iter().map(|index| image_path(&cluster.node(*index).data_directory())).collect();
     let frozen: Vec<FrozenImage> = images.into_iter().map(FrozenImage::new).collect::<Result<_>>()?;
-    for index in &nodes {
-        let pid = cluster.node(*index).pid().context("the node is not running")?;
-        until("every thread to stop", HALT_TIMEOUT, || check_stopped(pid))?;
-    }
+    nodes.iter().try_for_each(|index| cluster.node(*index).wait_until_paused())?;
     for index in &nodes {
         let image = image_path(&cluster.node(*index).data_directory());
         copy(&image, &image.with_extension("cut")).with_context(|| format!("the image of node {index}"))?;
@@ -94,17 +87,6 @@ pub(crate) fn probe(image: &Path) -> Result<()> {
 pub fn sync_all(cluster: &Cluster) -> Result<()> {
     let sync = |data: PathBuf| run("sync", &["--file-system", &data.to_string_lossy()]).map(drop);
     cluster.data_directories().into_iter().try_for_each(sync)
-}
-
-/// Checks that every thread of a process has stopped, so that no system call is in progress.
-fn check_stopped(pid: u32) -> Result<()> {
-    for task in fs::read_dir(format!("/proc/{pid}/task"))? {
-        let stat = fs::read_to_string(task?.path().join("stat"))?;
-        // The state follows the name, which is in parentheses and may contain any character.
-        let state = stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next());
-        ensure!(state == Some('T'), "a thread of process {pid} is in state {state:?}");
-    }
-    Ok(())
 }
 
 /// Takes a consistent copy of an image. If the copy equals the original afterwards, no block changed between

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::network::Addresses;
@@ -15,6 +15,8 @@ use crate::{artefacts, compile_cache};
 
 /// The number of log bytes printed when a test fails.
 const LOG_TAIL_BYTES: usize = 6_000;
+/// The time allowed for all threads of a process to stop. An fdatasync in progress must finish first.
+const PAUSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node process that can be started, killed, paused, and restarted on the same data.
 pub struct NodeProcess {
@@ -54,10 +56,8 @@ impl NodeProcess {
 
     /// Returns whether the process is alive. This is false if it has exited on its own.
     pub fn is_running(&self) -> bool {
-        let state = |pid| fs::read_to_string(format!("/proc/{pid}/stat"));
-        let stat = self.pid().and_then(|pid| state(pid).ok());
-        // The state follows the name, which may contain any character.
-        stat.is_some_and(|stat| stat.rsplit_once(") ").is_some_and(|(_, state)| !state.starts_with('Z')))
+        let state = self.pid().and_then(|pid| task_state(Path::new(&format!("/proc/{pid}"))).ok());
+        state.is_some_and(|state| state != 'Z')
     }
 
     pub fn pid(&self) -> Option<u32> {
@@ -99,9 +99,32 @@ impl NodeProcess {
         Ok(())
     }
 
-    /// Pauses the process with SIGSTOP.
+    /// Pauses the process with SIGSTOP, and waits until all its threads have stopped.
     pub fn pause(&self) -> Result<()> {
+        self.start_pause()?;
+        self.wait_until_paused()
+    }
+
+    /// Sends SIGSTOP. The kernel delivers it to one thread. The others can answer requests until that thread
+    /// is scheduled.
+    pub(crate) fn start_pause(&self) -> Result<()> {
         self.signal(Signal::STOP)
+    }
+
+    /// Waits until every thread has stopped, so that no system call is in progress.
+    pub(crate) fn wait_until_paused(&self) -> Result<()> {
+        // The simulator pauses all threads as it sends the signal.
+        if Simulation::current().is_some() {
+            return Ok(());
+        }
+        let pid = self.pid().context("the node is not running")?;
+        until(&format!("every thread of node {} to stop", self.index), PAUSE_TIMEOUT, || {
+            for task in fs::read_dir(format!("/proc/{pid}/task"))? {
+                let state = task_state(&task?.path())?;
+                ensure!(state == 'T', "a thread is in state {state}");
+            }
+            Ok(())
+        })
     }
 
     /// Resumes a paused process with SIGCONT.
@@ -164,6 +187,13 @@ impl Drop for NodeProcess {
             compile_cache::store(&self.data_directory());
         }
     }
+}
+
+/// Returns the state of a process or thread, given its directory in `/proc`.
+fn task_state(directory: &Path) -> Result<char> {
+    let stat = fs::read_to_string(directory.join("stat"))?;
+    // The state follows the name, which is in parentheses and may contain any character.
+    stat.rsplit_once(") ").and_then(|(_, rest)| rest.chars().next()).context("the task has no state")
 }
 
 /// Isolates a command from the user's settings and credentials, in both directions.
