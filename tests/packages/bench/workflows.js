@@ -1,6 +1,6 @@
 // Measures the CPU time of long runs, and the cost of steps that wait for a response.
 
-import { readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 
 import { Client } from "../../../sdk/client-javascript/client.js";
 import { until } from "../../page/nodes.js";
@@ -14,7 +14,7 @@ const GUEST_MEMORY_BYTES = 24 * 2 ** 30;
 
 const [node, mock] = [await TestNode.start(1, ["--set", `limits.guests_memory_bytes_max=${GUEST_MEMORY_BYTES}`]), await startMock(() => {})];
 const [client, proc] = [new Client([node.url("")]), `/proc/${node.cluster.pid(0)}`];
-const cpuMs = () => readdirSync(`${proc}/task`).reduce((sum, task) => sum + parseInt(readFileSync(`${proc}/task/${task}/schedstat`, "utf8")) / 1e6, 0);
+const cpuMs = () => node.cpuSeconds() * 1000;
 const pssKiB = () => Number(/^Pss: +(\d+)/m.exec(readFileSync(`${proc}/smaps_rollup`, "utf8"))?.[1]);
 
 /** @type {(workload: string, steps: number) => Promise<{ cpu: number, elapsed: number }>} In milliseconds. */
