@@ -131,8 +131,8 @@ export class Nodes {
   }
 
   /**
-   * Pauses a node, and waits until all its threads have stopped. The kernel delivers SIGSTOP to one thread, and
-   * the others can answer requests until that thread is scheduled.
+   * Pauses a node, and waits until all its threads have stopped. The kernel delivers SIGSTOP to one thread,
+   * and the others can answer requests until that thread is scheduled.
    */
   async pause(/** @type {number} */ index) {
     this.#processes[index]?.kill("SIGSTOP");
