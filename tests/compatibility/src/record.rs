@@ -7,14 +7,17 @@ use anyhow::{Result, bail};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::Cluster;
 
+use crate::application::{APPLICATION, record_application};
 use crate::backup::pack_backup;
 use crate::exchange::collect_exchanges;
 use crate::features::{FEATURES, record_features};
+use crate::history::{HISTORY, record_history};
 use crate::nodes::{NODES, pack_nodes};
 use crate::pending_work::{PENDING_WORK, record_pending_work};
 use crate::sql::{SQL, record_sql};
 use crate::tables::{TABLES, record_tables};
-use crate::workflows::{PYTHON_WORKFLOW, TYPESCRIPT_WORKFLOW, record_workflow};
+use crate::workflows::{PYTHON_WORKFLOW, STRICT_WORKFLOW, TYPESCRIPT_WORKFLOW, record_workflow};
+use crate::wrangler::{WRANGLER, record_wrangler};
 
 /// The workload whose state is checked key by key.
 pub const WORKLOAD: &str = "counter";
@@ -23,8 +26,19 @@ pub const KEYS: u64 = 40;
 /// The cluster at the top of a recording. Each of the others has a subdirectory.
 const BASE: &str = "base";
 /// The names of the clusters of a recording.
-pub const CLUSTERS: [&str; 7] =
-    [BASE, PENDING_WORK, FEATURES, TABLES, SQL, TYPESCRIPT_WORKFLOW, PYTHON_WORKFLOW];
+pub const CLUSTERS: [&str; 11] = [
+    BASE,
+    PENDING_WORK,
+    FEATURES,
+    TABLES,
+    SQL,
+    APPLICATION,
+    WRANGLER,
+    HISTORY,
+    TYPESCRIPT_WORKFLOW,
+    STRICT_WORKFLOW,
+    PYTHON_WORKFLOW,
+];
 
 /// Records one of [`CLUSTERS`] with the binary under test.
 pub fn record(cluster: &str, recording: &Path) -> Result<()> {
@@ -36,7 +50,10 @@ pub fn record(cluster: &str, recording: &Path) -> Result<()> {
         FEATURES => record_features(&destination),
         TABLES => record_tables(&destination),
         SQL => record_sql(&destination),
-        TYPESCRIPT_WORKFLOW | PYTHON_WORKFLOW => record_workflow(cluster, &destination),
+        APPLICATION => record_application(&destination),
+        WRANGLER => record_wrangler(&destination),
+        HISTORY => record_history(&destination),
+        TYPESCRIPT_WORKFLOW | STRICT_WORKFLOW | PYTHON_WORKFLOW => record_workflow(cluster, &destination),
         _ => bail!("unknown cluster {cluster}"),
     }
 }

@@ -14,6 +14,8 @@ use crate::nodes::{pack_nodes, single_node};
 
 /// The subdirectory of a recording with the TypeScript runs, and the name of their component.
 pub const TYPESCRIPT_WORKFLOW: &str = "workflow-typescript";
+/// The same for TypeScript runs in strict mode. Builds before format level 11 have none.
+pub const STRICT_WORKFLOW: &str = "workflow-strict";
 /// The subdirectory of a recording with the Python runs, and the name of their component.
 pub const PYTHON_WORKFLOW: &str = "workflow-python";
 const WORKLOAD: &str = "orders";
@@ -48,8 +50,8 @@ pub(crate) fn record_workflow(component: &str, destination: &Path) -> Result<()>
     until("the runs to wait", READY_TIMEOUT, || check_waiting(&cli))?;
     cli.run(&["pause", WORKLOAD])?;
     pack_backup(&cluster, destination)?;
-    // A bucket has its own compressed copy of each component, and Python's is too large to store twice.
-    if component != PYTHON_WORKFLOW {
+    // A bucket has its own compressed copy of each component, so only one workflow is stored there.
+    if component == TYPESCRIPT_WORKFLOW {
         pack_bucket(&cluster, &S3Server::start()?, destination)?;
     }
     check_waiting(&cli)?;

@@ -12,10 +12,12 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_compatibility::{
-    BUCKET_ARCHIVE, COMPONENTS, Exchange, FEATURES, KEYS, LANGUAGES, PENDING_WORK, PYTHON_WORKFLOW, SQL,
-    TABLES, TYPESCRIPT_WORKFLOW, WORKLOAD, builds, collect_exchanges, components_in, find_regressions,
-    restore_bucket, restore_directory, single_node, verify_components, verify_features, verify_feed_resumes,
-    verify_pending_work, verify_sql, verify_tables, verify_workflow,
+    APPLICATION, BUCKET_ARCHIVE, COMPONENTS, DIRECTORY_ARCHIVE, Exchange, FEATURES, HISTORY, KEYS, LANGUAGES,
+    PENDING_WORK, PYTHON_WORKFLOW, SQL, STRICT_WORKFLOW, TABLES, TYPESCRIPT_WORKFLOW, WORKLOAD, WRANGLER,
+    builds, collect_exchanges, components_in, find_regressions, history_age_seconds, restore_bucket,
+    restore_directory, single_node, unpack, verify_application, verify_components, verify_features,
+    verify_feed_resumes, verify_history, verify_history_backup, verify_pending_work, verify_sql,
+    verify_tables, verify_workflow, verify_wrangler,
 };
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
@@ -41,6 +43,12 @@ fn check_all_keys(read: impl Fn(&str) -> Result<String>) -> Result<()> {
     Ok(())
 }
 
+fn check_write(cli: &CommandLine) -> Result<()> {
+    let sum = cli.run(&["call", WORKLOAD, "key-7", "--method=add", "--body=100"])?;
+    ensure!(sum.trim() == "107", "adding 100 to key-7 gave {sum}");
+    Ok(())
+}
+
 fn check_recorded_keys(cluster: &RecordedCluster) -> Result<()> {
     check_all_keys(|key| {
         let url = format!("{}{}", cluster.url(1), call_path(WORKLOAD, key, "get"));
@@ -63,7 +71,8 @@ fn released_data_and_replies_stay_compatible() -> Result<()> {
             .flat_map(|(recorded_exchanges, now)| find_regressions(recorded_exchanges, now))
             .collect();
         ensure!(regressions.is_empty(), "{}", regressions.join("\n"));
-        check_recorded_keys(&cluster)
+        check_recorded_keys(&cluster)?;
+        check_write(&cluster.command_line())
     })
 }
 
@@ -129,6 +138,38 @@ fn sql_databases_match_their_migrations() -> Result<()> {
 #[test]
 fn typescript_workflow_runs_finish() -> Result<()> {
     upgrade_and_restore(TYPESCRIPT_WORKFLOW, |cli, _| verify_workflow(cli))
+}
+
+#[test]
+fn strict_workflow_runs_finish() -> Result<()> {
+    upgrade_and_restore(STRICT_WORKFLOW, |cli, _| verify_workflow(cli))
+}
+
+#[test]
+fn application_keeps_its_users() -> Result<()> {
+    upgrade_and_restore(APPLICATION, |cli, _| verify_application(cli))
+}
+
+#[test]
+fn durable_object_keeps_its_state_and_alarm() -> Result<()> {
+    upgrade_and_restore(WRANGLER, |cli, _| verify_wrangler(cli))
+}
+
+#[test]
+fn history_and_fence_survive_upgrade() -> Result<()> {
+    for recording in recorded(HISTORY)? {
+        let mut upgraded_cluster =
+            RecordedCluster::open_in_the_past(&recording, history_age_seconds(&recording)?)?;
+        let result = upgraded_cluster.wait().and_then(|()| verify_history(&upgraded_cluster.command_line()));
+        result.with_context(|| upgraded_cluster.logs())?;
+        with_cluster(single_node(), |cluster| {
+            restore_directory(cluster, &recording)?;
+            let directory = tempfile::tempdir()?;
+            unpack(&recording.join(DIRECTORY_ARCHIVE), directory.path())?;
+            verify_history_backup(&cluster.command_line(), &directory.path().join("backup"))
+        });
+    }
+    Ok(())
 }
 
 #[test]
@@ -221,6 +262,7 @@ fn restore_and_verify(cluster: &Cluster, build: &Path) -> Result<()> {
     check_all_keys(|key| Ok(cluster.call(0, WORKLOAD, key, "get", b"")?.ensure_ok()?.text()))?;
     let stored_value = cluster.call(0, "kv", "key-1", "get", b"")?.ensure_ok()?.text();
     ensure!(stored_value == "a value", "kv has {stored_value:?}");
+    check_write(&cluster.command_line())?;
     // Clean up for the next recording.
     let workloads: Vec<Value> =
         cluster.request(0, "GET", "/v1/workloads").token(cluster.token()).send()?.ensure_ok()?.json()?;

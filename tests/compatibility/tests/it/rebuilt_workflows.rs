@@ -4,7 +4,8 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use shardloom_compatibility::{
-    PYTHON_WORKFLOW, TYPESCRIPT_WORKFLOW, restore_directory, single_node, verify_rebuilt_workflow,
+    PYTHON_WORKFLOW, STRICT_WORKFLOW, TYPESCRIPT_WORKFLOW, restore_directory, single_node,
+    verify_rebuilt_workflow,
 };
 use shardloom_harness::artefacts;
 use shardloom_harness::cluster::with_cluster;
@@ -29,6 +30,11 @@ fn check(part: &str, [program, script]: [&str; 2], source: &str) -> Result<()> {
 #[test]
 fn typescript() -> Result<()> {
     check(TYPESCRIPT_WORKFLOW, ["node", "sdk/javascript/bin/componentize.js"], "order.ts")
+}
+
+#[test]
+fn strict() -> Result<()> {
+    check(STRICT_WORKFLOW, ["node", "sdk/javascript/bin/componentize.js"], "order-strict.ts")
 }
 
 #[test]

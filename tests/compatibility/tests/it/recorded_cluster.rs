@@ -10,6 +10,7 @@ use shardloom_compatibility::{COMPILE_FLAGS, components_in, unpack};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::network::Network;
 use shardloom_harness::process::NodeProcess;
+use shardloom_harness::wrong_clock::WrongClock;
 use shardloom_harness::{HttpClient, compile_cache, until};
 
 /// The time allowed for the nodes to become ready, which may include compiling Python.
@@ -40,13 +41,27 @@ impl RecordedCluster {
 
     /// Unpacks the data directories, and starts a node on each.
     pub(crate) fn open(recording: &Path) -> Result<RecordedCluster> {
+        RecordedCluster::unpack(recording)?.start_with_cached_code()
+    }
+
+    /// Like [`Self::open`], with the nodes' wall clocks set back by `seconds`.
+    pub(crate) fn open_in_the_past(recording: &Path, seconds: i64) -> Result<RecordedCluster> {
         let mut cluster = RecordedCluster::unpack(recording)?;
-        let directories: Vec<_> = cluster.nodes.iter().map(NodeProcess::data_directory).collect();
+        for node in &mut cluster.nodes {
+            let clock = WrongClock::for_node(node);
+            node.environment.extend(clock.environment(cluster.directory.path())?);
+            clock.set_offset(-seconds)?;
+        }
+        cluster.start_with_cached_code()
+    }
+
+    fn start_with_cached_code(mut self) -> Result<RecordedCluster> {
+        let directories: Vec<_> = self.nodes.iter().map(NodeProcess::data_directory).collect();
         for component in components_in(&directories[0])? {
             compile_cache::link_cached(&component.to_string_lossy(), &directories, || {});
         }
-        cluster.start_all()?;
-        Ok(cluster)
+        self.start_all()?;
+        Ok(self)
     }
 
     pub(crate) fn start(&mut self, node: usize) -> Result<()> {
