@@ -4,7 +4,6 @@ use std::io::{self, IsTerminal};
 use std::path::{self, Path};
 
 use serde_json::json;
-use shardloom_api::Code;
 use shardloom_api::operations::{
     ABORT, Aborted, AdminOperation, Invocation, LIST, OperationList, OperationType, START, StartOperation,
 };
@@ -16,28 +15,23 @@ use crate::output;
 use crate::prompt::PromptMode;
 use crate::shard_work::with_retry;
 
-/// Reads the list of operations. It is empty, and has no index, if the cluster is below format level 10.
+/// Reads the list of operations.
 ///
 /// A command reads it before anything else: the index tells the cluster which state the command has seen.
 pub(crate) fn list(client: &Client) -> Result<OperationList, ClientError> {
-    match client.read(&LIST) {
-        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
-            Ok(OperationList::default())
-        }
-        list => Ok(list?.value),
-    }
+    Ok(client.read(&LIST)?.value)
 }
 
-/// Describes a command for the cluster. Returns `None` if the cluster does not record operations.
+/// Describes a command for the cluster.
 pub(crate) fn invocation(
     known_operations: &OperationList,
     directory: &Path,
     options: Vec<String>,
-) -> Option<Invocation> {
+) -> Invocation {
     let location =
         if is_url(directory) { Some(directory.to_owned()) } else { path::absolute(directory).ok() };
     let directory = location.and_then(|path| path.into_os_string().into_string().ok());
-    known_operations.index.map(|since| Invocation { since, directory, options })
+    Invocation { since: known_operations.index.unwrap_or_default(), directory, options }
 }
 
 /// Returns the command that aborts an operation, followed by its effect. Use this in every message that

@@ -5,10 +5,6 @@ use std::path::Path;
 use anyhow::{Context, bail};
 use sha2::{Digest as _, Sha256};
 use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
-use shardloom_api::status::STATUS;
-use shardloom_control::features;
-use shardloom_control::level::FormatLevel;
-use shardloom_host::{inspect, level_11_import};
 use shardloom_protocol::digest::Digest;
 
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
@@ -28,7 +24,6 @@ pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyho
     if bytes.is_empty() {
         bail!("{display_path} is empty");
     }
-    check_node_builds(client, &bytes).with_context(|| display_path.to_string())?;
     let digest = Digest(Sha256::digest(&bytes).into());
     let is_webassembly = bytes.starts_with(b"\0asm");
     let advice =
@@ -53,36 +48,4 @@ pub(crate) fn upload_bytes(
     let upload_result = client.send_json::<Uploaded>(outgoing);
     bar.finish_and_clear();
     upload_result.map(drop)
-}
-
-/// Fails if a node is too old for the component's imports. Such a node would suggest
-/// `--allow-missing-imports`, and its calls would then trap. All other errors are left to the upload.
-fn check_node_builds(client: &Client, component: &[u8]) -> anyhow::Result<()> {
-    let imports = inspect(component).map(|inspection| inspection.imports).unwrap_or_default();
-    let imports = Vec::from_iter(imports.into_iter().map(|(name, _)| name));
-    let Some(interface) = level_11_import(&imports) else { return Ok(()) };
-    check_level(client, &format!("`{interface}`"), features::FRAME_AND_TEXT_IMPORTS)
-}
-
-/// Fails if a node's build is too old for `feature`.
-pub(crate) fn check_level(
-    client: &Client,
-    feature: &str,
-    FormatLevel(level): FormatLevel,
-) -> anyhow::Result<()> {
-    // The token may be limited to one workload.
-    let Ok(status) = client.read(&STATUS) else { return Ok(()) };
-
-    let outdated = status
-        .value
-        .nodes
-        .iter()
-        .filter(|node| node.build.as_ref().is_some_and(|build| build.formats < level));
-    let names = Vec::from_iter(outdated.map(|node| node.name.as_str()));
-    anyhow::ensure!(
-        names.is_empty(),
-        "{feature} requires format level {level}: first upgrade {}",
-        names.join(", ")
-    );
-    Ok(())
 }

@@ -175,7 +175,6 @@ fn send_change<Q: Serialize + 'static, B: Serialize + 'static>(
     client.request(endpoint, node, query, body, LONG_TIMEOUT)
 }
 
-/// Computed here rather than read from the reply, so that it also works with nodes of older builds.
 fn tolerance_warning(status: &Status, id: &str) -> Option<String> {
     removal_warning(&status.nodes, status.replicas, id).map(|loss| format!("without node {id}, {loss}"))
 }

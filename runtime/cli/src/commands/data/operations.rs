@@ -158,7 +158,7 @@ fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Resu
             operation.backup == Some(digest.to_string())
         }
         OperationType::ToObjects => {
-            ConversionPlan::read(directory).is_some_and(|plan| plan.token == operation.token)
+            ConversionPlan::read(directory).is_some_and(|plan| Some(plan.token) == operation.token)
         }
         OperationType::Backup | OperationType::Unknown => true,
     };
@@ -195,10 +195,6 @@ fn phase(operation: &AdminOperation) -> &'static str {
 }
 
 fn format_list(list: &OperationList) -> String {
-    if list.index.is_none() {
-        return "Operations are not recorded below format level 10. Upgrade all nodes to enable them."
-            .to_owned();
-    }
     if list.operations.is_empty() {
         return "No operation is running.".to_owned();
     }

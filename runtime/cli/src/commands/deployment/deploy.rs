@@ -8,7 +8,6 @@ use shardloom_api::Code;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::manifest::Manifest;
 use shardloom_api::workloads::{Deploy as Deployed, SHOW};
-use shardloom_control::features;
 use shardloom_host::DeclaredSettings;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
@@ -25,7 +24,7 @@ use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Project, ProjectKind};
 use crate::prompt::PromptMode;
-use crate::upload::{check_level, upload};
+use crate::upload::upload;
 use crate::{access_changes, output};
 
 const NOT_DEPLOYED: &str = "nothing was deployed";
@@ -116,7 +115,6 @@ impl Deploy {
                     "{} is a gateway, and runs on every node: omit --canary and --require-label",
                     workload.name
                 );
-                check_level(&client, "a gateway", features::GATEWAYS).context(NOT_DEPLOYED)?;
             }
         }
         guard_application(&client, &workloads, self.yes)?;

@@ -101,16 +101,8 @@ impl Undeploy {
 
     /// Describes what would be permanently deleted.
     fn describe_state(&self, client: &Client) -> anyhow::Result<String> {
-        let name = &self.name;
-        let state_summary = match client.read_resource(&STATE, name) {
-            Ok(state) => format_state_size(&state.value),
-            // Older nodes do not report the size.
-            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
-                ALL_STATE.to_owned()
-            }
-            Err(error) => return Err(error.into()),
-        };
-        Ok(state_summary + &self.describe_pending_calls(client))
+        let state = client.read_resource(&STATE, &self.name)?.value;
+        Ok(format_state_size(&state) + &self.describe_pending_calls(client))
     }
 
     /// Returns the names of the secrets in parentheses, or nothing if none can be listed.

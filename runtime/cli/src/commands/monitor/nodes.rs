@@ -64,7 +64,7 @@ pub(crate) fn table(nodes: &[Node]) -> String {
     table.to_string()
 }
 
-/// Formats a node's version and the format level that it supports, such as `0.1.0/2`.
+/// Formats a node's version and the format level that it supports, such as `0.2.0/11`.
 fn format_build(build: Option<&Build>) -> String {
     let Some(build) = build else { return String::new() };
     format!("{}/{}", build.version.as_deref().unwrap_or("?"), build.formats)

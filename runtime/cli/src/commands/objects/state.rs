@@ -1,13 +1,12 @@
 //! `shardloom state`: shows or edits the state of one object.
 
 use clap::{ArgGroup, Args};
-use shardloom_api::Code;
 use shardloom_api::objects::{DatabaseSummary, EDIT_ROWS, ROWS, Row, RowChange, RowPatch, Rows, RowsQuery};
 use shardloom_api::text::escape_bytes;
 use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::sql_pages::{self, Head};
 
-use crate::client::{ClientError, LONG_TIMEOUT};
+use crate::client::LONG_TIMEOUT;
 use crate::commands::data::restore::past::{PastFlags, undo_hint};
 use crate::commands::durable_objects;
 use crate::global::Global;
@@ -67,20 +66,13 @@ impl State {
             return global.output().print(&serde_json::to_value(&rows)?, || self.describe(&rows));
         }
         let client = global.client()?;
-        let list = |summarize_sql| {
-            let (key, after) = (self.key.clone(), self.after.clone());
-            let query = RowsQuery { key, after, reverse: self.reverse, summarize_sql };
-            client.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)
+        let query = RowsQuery {
+            key: self.key.clone(),
+            after: self.after.clone(),
+            reverse: self.reverse,
+            summarize_sql: !global.output().is_json(),
         };
-        let response = match list(!global.output().is_json()) {
-            // A node of an earlier release does not know the parameter.
-            Err(ClientError::Rejected { problem, .. })
-                if problem.is(Code::BadRequest) && problem.detail.contains("summarize_sql") =>
-            {
-                list(false)?
-            }
-            response => response?,
-        };
+        let response = client.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)?;
         if response.value.rows.is_empty() && response.value.database.is_none() {
             durable_objects::check_key(&client, &self.workload, &self.key)?;
         }
@@ -127,9 +119,7 @@ impl State {
                 truncate(&row.value, VALUE_CHARS_MAX),
             ]);
         }
-        if let Some(DatabaseSummary { bytes, used_bytes, .. }) = page.database {
-            // A node of an earlier release reports only the size of the file.
-            let bytes = if used_bytes > 0 { used_bytes } else { bytes };
+        if let Some(DatabaseSummary { used_bytes: bytes, .. }) = page.database {
             let pages = bytes / sql_pages::PAGE_BYTES as u64;
             let command = format!("shardloom sql {} {}", quote(&self.workload), quote(&self.key));
             let summary = format!("SQL database, {bytes} bytes in {pages} page(s); see `{command}`");

@@ -192,18 +192,10 @@ impl Timers {
     }
 }
 
-/// Returns the number of timers that were found. Nodes of older releases need one request for each.
+/// Returns the number of timers that were found.
 fn change_many(client: &Client, workload: &str, changes: &[TimerChange]) -> Result<usize, ClientError> {
-    match client.request(&CHANGE_MANY, workload, &(), &ManyTimers { changes: changes.to_vec() }, LONG_TIMEOUT)
-    {
-        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {}
-        reply => return Ok(reply?.value.changed),
-    }
-    let change_one = |change| match client.request(&CHANGE, workload, &(), change, LONG_TIMEOUT) {
-        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound) => Ok(0),
-        reply => reply.map(|_| 1),
-    };
-    changes.iter().map(change_one).sum()
+    let request = ManyTimers { changes: changes.to_vec() };
+    Ok(client.request(&CHANGE_MANY, workload, &(), &request, LONG_TIMEOUT)?.value.changed)
 }
 
 fn to_page(list: shardloom_api::timers::Timers) -> Page<Timer> {

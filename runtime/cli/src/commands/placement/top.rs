@@ -64,9 +64,7 @@ impl Top {
 
 fn format_load(load: &TopLoad) -> String {
     let mut text = format!("total      {}\n", format_rates(load.total));
-    if load.upgrading {
-        text.push_str("warning    only one node is shown until all nodes have been upgraded\n");
-    } else if !load.missing_nodes.is_empty() {
+    if !load.missing_nodes.is_empty() {
         text.push_str(&format!(
             "warning    no report from {}; run `shardloom status` to check these nodes\n",
             load.missing_nodes.join(", ")
@@ -173,8 +171,5 @@ mod tests {
         assert!(!text.contains('\u{1b}') && text.contains("b...  w") && text.contains("2.0"), "{text}");
         let text = format_load(&serde_json::from_value(json!({ "missing_nodes": ["a1"] })).unwrap());
         assert!(text.contains("no report from a1") && text.contains("admin role"), "{text}");
-        let upgrading = json!({ "missing_nodes": ["a1"], "upgrading": true });
-        let text = format_load(&serde_json::from_value(upgrading).unwrap());
-        assert!(text.contains("upgraded") && !text.contains("a1"), "{text}");
     }
 }

@@ -4,8 +4,8 @@ use std::fs;
 
 use anyhow::Result;
 use serde_json::Value;
+use shardloom_harness::artefacts;
 use shardloom_harness::cluster::Cluster;
-use shardloom_harness::{ClusterOptions, artefacts};
 
 use super::{add, assert_fails, deploy_gateway, with_gateway};
 
@@ -197,30 +197,6 @@ fn commands_for_one_workload_name_the_others() {
                 "{output:?}"
             );
         }
-        Ok(())
-    });
-}
-
-#[test]
-fn deploy_and_restore_need_format_level_11() {
-    with_gateway(1, &[], |source| {
-        add(source, 0, "a").send()?.ensure_ok()?;
-        let backup = source.directory().join("backup").display().to_string();
-        source.cli(&["backup", &backup])?;
-
-        let binary = Some(artefacts::binary_at_level(10)?);
-        let mut old = Cluster::start_with(ClusterOptions { shards: 6, binary, ..ClusterOptions::new(1)? })?;
-        assert_fails(deploy_gateway(&old, &[]), "level 11");
-        assert_fails(deploy_application(&old, "callers = 'token'", &[]), "level 11");
-        assert_fails(old.cli(&["restore", &backup]), "level 11");
-        assert!(versions(&old)?.is_empty() && old.status(0)?.operations.is_empty());
-
-        old.terminate(0)?;
-        old.node_mut(0).binary = None;
-        old.restart(0)?;
-        old.wait_for_format_level()?;
-        old.cli(&["restore", &backup])?;
-        assert_eq!(add(&old, 0, "a").send()?.text(), "2");
         Ok(())
     });
 }

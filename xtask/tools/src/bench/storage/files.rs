@@ -7,10 +7,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Result;
 use rustix::fs::{Advice, fadvise};
 
-/// Returns the directory of the shards' state. Older builds, which can be measured too, use `state.db`.
+/// Returns the directory of the shards' state.
 pub(super) fn state_directory(data: &Path) -> PathBuf {
-    let directory = data.join("state");
-    if directory.exists() { directory } else { data.join("state.db") }
+    data.join("state")
 }
 
 /// Returns the allocated size of the files below a directory.

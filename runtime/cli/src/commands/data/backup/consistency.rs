@@ -10,12 +10,11 @@ use parking_lot::Mutex;
 use serde::Serialize;
 use sha2::{Digest as _, Sha256};
 use shardloom_api::backup::{BackupQuery, DELETIONS, RELEASE, RETAIN};
-use shardloom_api::operations::{COMMIT, COMPLETE, OperationType, StartOperation, StoredBackup};
+use shardloom_api::operations::{COMMIT, OperationType, StartOperation, StoredBackup};
 use shardloom_api::{Code, restore};
 use shardloom_protocol::digest::Digest;
 
-use super::metadata::workload_metadata;
-use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::client::{Client, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::operation_client;
 use crate::shard_work::with_retry;
 use crate::staged_object::is_rejection;
@@ -27,17 +26,10 @@ const RENEWAL_INTERVAL: Duration = Duration::from_secs(30);
 pub(super) struct ConsistencyGuard<'a> {
     client: &'a Client,
     query: BackupQuery,
-    basis: Basis,
+    /// The cluster ends this operation if state is deleted or restored while the shards are read.
+    operation: u64,
     /// The cluster's rejection of a renewal, such as after an operator has aborted the backup.
     rejection: Mutex<Option<anyhow::Error>>,
-}
-
-/// Detects a deletion or a restore while the shards are read.
-enum Basis {
-    /// The cluster ends this operation if one happens.
-    Operation(u64),
-    /// Below format level 10, the client compares generations itself.
-    Generation(StateGeneration),
 }
 
 impl<'a> ConsistencyGuard<'a> {
@@ -45,21 +37,10 @@ impl<'a> ConsistencyGuard<'a> {
     pub(super) fn start(client: &'a Client, location: &Path, options: Vec<String>) -> anyhow::Result<Self> {
         let token = operation_client::random_token()?;
         let query = BackupQuery { backup: Some(token) };
-        let basis = match operation_client::invocation(&operation_client::list(client)?, location, options) {
-            Some(invocation) => {
-                let request =
-                    StartOperation { kind: OperationType::Backup, token, workload: None, invocation };
-                Basis::Operation(operation_client::start(client, &request)?)
-            }
-            None => {
-                let generation = StateGeneration::read(client)?;
-                retain(client, &query)?;
-                // A restore that began before `generation` was read would not change it.
-                workload_metadata(client)?;
-                Basis::Generation(generation)
-            }
-        };
-        Ok(ConsistencyGuard { client, query, basis, rejection: Mutex::default() })
+        let invocation = operation_client::invocation(&operation_client::list(client)?, location, options);
+        let request = StartOperation { kind: OperationType::Backup, token, workload: None, invocation };
+        let operation = operation_client::start(client, &request)?;
+        Ok(ConsistencyGuard { client, query, operation, rejection: Mutex::default() })
     }
 
     /// Renews the operation for as long as `work` runs, and aborts it if `work` fails.
@@ -69,9 +50,9 @@ impl<'a> ConsistencyGuard<'a> {
                 retain(self.client, &self.query).err().filter(|error| is_rejection(error, &[Code::Refused]));
         };
         let result = repeat_during(RENEWAL_INTERVAL, renew, work);
-        if let (Err(_), Basis::Operation(id)) = (&result, &self.basis) {
+        if result.is_err() {
             // This only records the failure. If it fails too, the operation expires.
-            let _ = operation_client::abort(self.client, *id);
+            let _ = operation_client::abort(self.client, self.operation);
         }
         result
     }
@@ -83,29 +64,19 @@ impl<'a> ConsistencyGuard<'a> {
 
     /// Returns whether everything that was read so far belongs together.
     pub(super) fn is_intact(&self) -> anyhow::Result<bool> {
-        with_retry("checking the backup", || match &self.basis {
-            Basis::Generation(before) => Ok(StateGeneration::read(self.client)? == *before),
-            Basis::Operation(id) => {
-                // After this write, the nodes have applied every earlier deletion and restore.
-                retain(self.client, &self.query)?;
-                Ok(operation_client::list(self.client)?
-                    .running()
-                    .any(|operation| operation.summary.id == *id))
-            }
+        with_retry("checking the backup", || {
+            // After this write, the nodes have applied every earlier deletion and restore.
+            retain(self.client, &self.query)?;
+            let operations = operation_client::list(self.client)?;
+            Ok(operations.running().any(|operation| operation.summary.id == self.operation))
         })
     }
 
     /// Tells the cluster that the backup is stored.
     pub(super) fn commit(&self, stored: &StoredBackup) -> anyhow::Result<()> {
-        let Basis::Operation(id) = self.basis else { return Ok(()) };
-        let id = id.to_string();
+        let id = self.operation.to_string();
         with_retry("recording the backup", || {
-            match self.client.request(&COMMIT, &id, &(), stored, LONG_TIMEOUT) {
-                Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
-                    self.client.request(&COMPLETE, &id, &(), &(), LONG_TIMEOUT)?
-                }
-                result => result?,
-            };
+            self.client.request(&COMMIT, &id, &(), stored, LONG_TIMEOUT)?;
             Ok(())
         })
     }
@@ -113,49 +84,31 @@ impl<'a> ConsistencyGuard<'a> {
 
 impl Drop for ConsistencyGuard<'_> {
     fn drop(&mut self) {
-        // If this fails, as it does with older nodes, the messages are released after 15 minutes.
+        // If this fails, the messages are released after 15 minutes.
         let _ = self.client.request(&RELEASE, "", &self.query, &(), SHORT_TIMEOUT);
     }
 }
 
 /// Returns a digest of the cluster's ID and its history of deletions and restores.
 pub(super) fn generation(client: &Client, cluster: &str) -> anyhow::Result<Digest> {
-    let identity = serde_json::to_vec(&(cluster, StateGeneration::read(client)?))?;
+    let last_restore = client.read(&restore::SHOW)?.value.ended;
+    let generation = StateGeneration { deletions: client.read(&DELETIONS)?.value, last_restore };
+    let identity = serde_json::to_vec(&(cluster, generation))?;
     Ok(Digest(Sha256::digest(identity).into()))
 }
 
 /// Changes whenever the state of a workload is deleted or replaced by a restore.
-#[derive(PartialEq, Serialize)]
+#[derive(Serialize)]
 struct StateGeneration {
     deletions: BTreeMap<String, u64>,
     /// A restore of the whole cluster deletes nothing, so it is tracked separately.
     last_restore: Option<restore::Restore>,
 }
 
-impl StateGeneration {
-    fn read(client: &Client) -> anyhow::Result<StateGeneration> {
-        let last_restore = match client.read(&restore::SHOW) {
-            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => None,
-            restores => restores?.value.ended,
-        };
-        Ok(StateGeneration { deletions: deletions(client)?, last_restore })
-    }
-}
-
-/// Returns the workloads whose state was deleted, and when. Empty if the nodes are too old to report it.
-fn deletions(client: &Client) -> anyhow::Result<BTreeMap<String, u64>> {
-    match client.read(&DELETIONS) {
-        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => Ok(BTreeMap::new()),
-        deletions => Ok(deletions?.value),
-    }
-}
-
 /// Makes senders retain delivered messages, which shards saved earlier do not contain.
 fn retain(client: &Client, query: &BackupQuery) -> anyhow::Result<()> {
-    match client.request(&RETAIN, "", query, &(), SHORT_TIMEOUT) {
-        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => Ok(()),
-        result => Ok(result.map(drop)?),
-    }
+    client.request(&RETAIN, "", query, &(), SHORT_TIMEOUT)?;
+    Ok(())
 }
 
 fn repeat_during<T>(interval: Duration, action: impl Fn() + Send, work: impl FnOnce() -> T) -> T {

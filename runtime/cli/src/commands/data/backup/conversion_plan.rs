@@ -20,13 +20,10 @@ const FILE: &str = "to-objects.json";
 pub(crate) struct ConversionPlan {
     pub(crate) cluster: String,
     pub(crate) name: String,
-    pub(crate) was_paused: bool,
     pub(crate) kept: SavedWorkload,
-    /// The token of the operation, or `None` if the cluster was below format level 10.
-    #[serde(default)]
-    pub(crate) token: Option<u64>,
-    /// The patterns, as command-line options. Plans from 0.1.0 lack them.
-    #[serde(default)]
+    /// The token of the operation.
+    pub(crate) token: u64,
+    /// The patterns, as command-line options.
     pub(crate) options: Vec<String>,
 }
 
@@ -55,19 +52,17 @@ impl ConversionPlan {
                 earlier.name,
                 earlier.cluster
             );
-            if earlier.token.is_some() {
-                let operations = operation_client::list(client)?.operations;
-                match operations.iter().find(|operation| operation.token == earlier.token) {
-                    Some(operation) if operation.state == OperationState::Running => bail!(
-                        "an earlier run has started this conversion; run `shardloom operations resume {}`",
-                        operation.summary.id
-                    ),
-                    None if earlier.kept == self.kept && earlier.options == self.options => {
-                        self.token = earlier.token;
-                        return Ok(directory);
-                    }
-                    _ => {}
+            let operations = operation_client::list(client)?.operations;
+            match operations.iter().find(|operation| operation.token == Some(earlier.token)) {
+                Some(operation) if operation.state == OperationState::Running => bail!(
+                    "an earlier run has started this conversion; run `shardloom operations resume {}`",
+                    operation.summary.id
+                ),
+                None if earlier.kept == self.kept && earlier.options == self.options => {
+                    self.token = earlier.token;
+                    return Ok(directory);
                 }
+                _ => {}
             }
         }
         directory.write(FILE.into(), |file| serde_json::to_writer(file, self).context(FILE))?;

@@ -6,9 +6,8 @@ use anyhow::{Context, ensure};
 use sha2::{Digest as _, Sha256};
 use shardloom_api::backup::NAMES;
 use shardloom_api::components::DOWNLOAD;
-use shardloom_api::workloads::{LIST, Workload};
 use shardloom_api::{Code, secrets, settings, weigher};
-use shardloom_backup::manifest::{BackupManifest, FileEntry, WorkloadEntry};
+use shardloom_backup::manifest::{BackupManifest, FileEntry};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 
@@ -31,17 +30,14 @@ pub(super) fn save(
     save_components(client, target, manifest)
 }
 
-/// Returns the names of each workload's secrets. Empty if the nodes are too old to support secrets.
+/// Returns the names of each workload's secrets.
 fn secret_names<'a>(
     client: &Client,
     workloads: impl Iterator<Item = &'a String>,
 ) -> anyhow::Result<BTreeMap<String, Vec<String>>> {
     let mut names_by_workload = BTreeMap::new();
     for workload in workloads {
-        let stored_secrets = match client.read_resource(&secrets::LIST, workload) {
-            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => break,
-            stored_secrets => stored_secrets?.value,
-        };
+        let stored_secrets = client.read_resource(&secrets::LIST, workload)?.value;
         if !stored_secrets.is_empty() {
             names_by_workload
                 .insert(workload.clone(), stored_secrets.into_iter().map(|secret| secret.name).collect());
@@ -52,23 +48,7 @@ fn secret_names<'a>(
 
 /// Returns the cluster's metadata for each workload name.
 pub(super) fn workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedWorkloadState>> {
-    match client.read(&NAMES) {
-        Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
-            legacy_workload_metadata(client)
-        }
-        names => Ok(names?.value.into_iter().map(|(name, saved)| (name, saved.0)).collect()),
-    }
-}
-
-/// Fallback for older nodes, which report only the currently deployed workloads.
-fn legacy_workload_metadata(client: &Client) -> anyhow::Result<BTreeMap<String, SavedWorkloadState>> {
-    let saved = client.read(&LIST)?.value.into_iter().map(|workload| {
-        let Workload { name, version, spec, require_labels, .. } = workload;
-        let mut saved = WorkloadEntry { name: name.clone(), version, spec, kept: None }.to_saved();
-        saved.require_labels = require_labels.unwrap_or_default();
-        (name, SavedWorkloadState::Deployed(saved))
-    });
-    Ok(saved.collect())
+    Ok(client.read(&NAMES)?.value.into_iter().map(|(name, saved)| (name, saved.0)).collect())
 }
 
 fn add_weigher(client: &Client, manifest: &mut BackupManifest) -> anyhow::Result<()> {

@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{bail, ensure};
-use shardloom_api::Code;
 use shardloom_api::backup::{Kept, NAMES};
 use shardloom_api::operations::Invocation;
 use shardloom_api::restore::{self, Begin, Restores, Which};
@@ -13,7 +12,7 @@ use shardloom_protocol::saved::SavedWorkloadState;
 use super::config::{RestoredConfig, restore_config};
 use super::partial;
 use super::steps::{VerifiedBackup, end_restore, explain_incomplete, send_rows};
-use crate::client::{Client, ClientError, LONG_TIMEOUT};
+use crate::client::{Client, LONG_TIMEOUT};
 use crate::commands::data::backup::contents::ShardSummary;
 use crate::shard_work::{is_transient, with_retry};
 use crate::{operation_client, progress};
@@ -24,16 +23,7 @@ pub(crate) struct RestoreJob<'a> {
     pub(crate) backup: &'a VerifiedBackup,
     /// The workloads to restore, by name.
     pub(crate) names: BTreeMap<String, SavedWorkloadState>,
-    /// `None` if the cluster does not record operations.
-    pub(crate) invocation: Option<Invocation>,
-}
-
-/// Aborts a restore by the id of its operation or, below format level 10, whichever one is running.
-pub(crate) fn abort(client: &Client, operation: Option<u64>) -> Result<u64, ClientError> {
-    Ok(match operation {
-        Some(id) => operation_client::abort(client, id)?.value.rows_deleted,
-        None => client.request(&restore::ABORT, "", &(), &(), LONG_TIMEOUT)?.value.rows_deleted,
-    })
+    pub(crate) invocation: Invocation,
 }
 
 /// Checks that the cluster has no state. Aborting the restore would delete any existing rows too.
@@ -88,9 +78,7 @@ impl RestoreJob<'_> {
         };
         upload()?;
         let restore = self.begin()?;
-        if self.invocation.is_some() {
-            operation_client::announce(restore);
-        }
+        operation_client::announce(restore);
         // The node that received the components may have failed before the others fetched them.
         let send_result =
             self.send_workloads(restore).or_else(|_| upload().and_then(|()| self.send_workloads(restore)));
@@ -98,7 +86,7 @@ impl RestoreJob<'_> {
             Err(error) if !is_transient(&error) && self.is_in_progress()? => {
                 if !is_resumed {
                     // No row has been written, so release the lock.
-                    let _ = abort(self.client, self.invocation.as_ref().map(|_| restore));
+                    let _ = operation_client::abort(self.client, restore);
                 }
                 Err(error.context(
                     "cannot deploy a workload from the backup (use --no-deploy to restore only the state)",
@@ -131,22 +119,14 @@ impl RestoreJob<'_> {
     /// Starts or resumes the restore, and returns its id.
     fn begin(&self) -> anyhow::Result<u64> {
         let full_request = partial::begin_request(self.backup, &BTreeMap::new());
-        let request = Begin { invocation: self.invocation.clone(), ..full_request };
+        let request = Begin { invocation: Some(self.invocation.clone()), ..full_request };
         let begin =
             || Ok(self.client.request(&restore::BEGIN, "", &(), &request, LONG_TIMEOUT)?.value.restore);
         with_retry("starting the restore", begin)
     }
 
     fn fetch_restores(&self) -> anyhow::Result<Restores> {
-        match self.client.read(&restore::SHOW) {
-            Err(ClientError::Rejected { problem, .. }) if problem.is(Code::UnknownRoute) => {
-                bail!(
-                    "the nodes run an older version than this CLI; restore with the same shardloom version \
-                     as the nodes"
-                )
-            }
-            restores => Ok(restores?.value),
-        }
+        Ok(self.client.read(&restore::SHOW)?.value)
     }
 
     /// Returns whether the last restore to end was of this backup, and is not `previous_restore`.

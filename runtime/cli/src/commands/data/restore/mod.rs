@@ -24,7 +24,6 @@ use serde_json::json;
 use shardloom_api::calendar;
 use shardloom_api::operations::OperationList;
 use shardloom_api::status::{STATUS, Status};
-use shardloom_control::level::required_by_saved;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
@@ -34,9 +33,8 @@ use crate::client::Client;
 use crate::commands::durable_objects;
 use crate::global::Global;
 use crate::prompt::PromptMode;
-use crate::upload::check_level;
 use crate::{access_changes, operation_client, output};
-use full::{RestoreJob, abort};
+use full::RestoreJob;
 use past::{PastFlags, undo_hint};
 use reshard::FunctionOverride;
 use saved_object::SavedObject;
@@ -204,15 +202,6 @@ impl Restore {
             let known_names: Vec<&str> = names.keys().map(String::as_str).collect();
             ensure!(!known_names.is_empty(), "the backup has no workloads");
             bail!("the backup has no workload {unknown:?}; it contains: {}", known_names.join(", "));
-        }
-        let is_restored =
-            |name| self.key.is_none() && (self.workload.is_empty() || self.workload.contains(name));
-        let levels = names
-            .iter()
-            .filter(|(name, _)| is_restored(*name))
-            .map(|(name, saved)| (required_by_saved(saved), name));
-        if let Some((level, name)) = levels.max() {
-            check_level(client, name, level).context("nothing was changed")?;
         }
         match (&self.workload[..], &self.key) {
             ([], _) => {
@@ -483,13 +472,7 @@ fn abort_restore(
     known_operations: &OperationList,
     prompt_mode: PromptMode,
 ) -> anyhow::Result<()> {
-    if known_operations.index.is_some() {
-        let running_restore = known_operations.running().find(|operation| operation.replaces_state);
-        let running_restore = running_restore.context("nothing to abort: no restore is in progress")?;
-        return operation_client::confirm_and_abort(global, client, running_restore, prompt_mode);
-    }
-    let rows = abort(client, None)?;
-    global
-        .output()
-        .print(&json!({ "rows_deleted": rows }), || format!("aborted the restore and deleted {rows} row(s)"))
+    let running_restore = known_operations.running().find(|operation| operation.replaces_state);
+    let running_restore = running_restore.context("nothing to abort: no restore is in progress")?;
+    operation_client::confirm_and_abort(global, client, running_restore, prompt_mode)
 }

@@ -22,7 +22,7 @@ pub(crate) fn restore(
     client: &Client,
     backup: &VerifiedBackup,
     names: &BTreeMap<String, SavedWorkloadState>,
-    invocation: Option<Invocation>,
+    invocation: Invocation,
 ) -> anyhow::Result<u64> {
     let status = client.read(&STATUS)?.value;
     let is_other_cluster = status.cluster_id != backup.manifest.cluster;
@@ -37,7 +37,7 @@ pub(crate) fn restore(
             if is_skipped { Ok(()) } else { sink(row) }
         })
     };
-    let begin = Begin { invocation, ..begin_request(backup, names) };
+    let begin = Begin { invocation: Some(invocation), ..begin_request(backup, names) };
     restore_rows(client, backup, &begin, &expected_contents(backup, rows_of)?, rows_of)
 }
 

@@ -213,8 +213,7 @@ impl VerifiedBackup {
         Ok(())
     }
 
-    /// Returns the manual steps that remain after restoring these workloads. Nodes too old to report pauses
-    /// or secrets support neither.
+    /// Returns the manual steps that remain after restoring these workloads.
     pub(crate) fn follow_up(
         &self,
         client: &Client,

@@ -29,13 +29,7 @@ impl ToObjects {
     }
 
     /// Adds the workload's current state to an error. Another command may have ended the operation.
-    pub(super) fn explain_failure(
-        &self,
-        client: &Client,
-        operation: Option<u64>,
-        error: anyhow::Error,
-    ) -> anyhow::Error {
-        let Some(id) = operation else { return error };
+    pub(super) fn explain_failure(&self, client: &Client, id: u64, error: anyhow::Error) -> anyhow::Error {
         let (name, list) = (&self.name, operation_client::list(client).unwrap_or_default());
         let offline = format!("{name} stays offline until you run `shardloom operations resume {id}`");
         let found = list.get(id).map(|operation| (operation.state, operation.replaces_state, operation));

@@ -14,12 +14,11 @@ use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
 use serde_json::json;
+use shardloom_api::Code;
 use shardloom_api::backup::NAMES;
 use shardloom_api::operations::{OperationList, OperationSummary, OperationType, StartOperation};
 use shardloom_api::restore::Begin;
 use shardloom_api::status::STATUS;
-use shardloom_api::workloads::{LIST, SHOW, UNDEPLOY, UndeployQuery};
-use shardloom_api::{Code, timers};
 use shardloom_backup::dir::BackupDir;
 use shardloom_backup::parallel::map_shards;
 use shardloom_objects::key_layout::split_bucket_and_key;
@@ -35,15 +34,12 @@ use super::backup::contents;
 use super::backup::conversion_plan::ConversionPlan;
 use super::restore::partial;
 use super::restore::steps::{RowSource, VerifiedBackup};
-use crate::client::{Client, ClientError, LONG_TIMEOUT};
+use crate::client::{Client, ClientError};
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::{operation_client, output};
 use row_mapper::RowMapper;
 use row_pattern::RowPattern;
-
-/// Format level that the conversion requires.
-const REQUIRED_LEVEL: u32 = 9;
 
 /// Convert a workload from shard scope to object scope.
 ///
@@ -84,8 +80,7 @@ pub struct ToObjects {
 struct Conversion {
     plan: ConversionPlan,
     directory: BackupDir,
-    /// The id of its operation, or `None` below format level 10.
-    operation: Option<u64>,
+    operation: u64,
     /// Whether an earlier run has deleted the original rows.
     replaces_state: bool,
 }
@@ -114,11 +109,11 @@ impl ToObjects {
     ) -> anyhow::Result<()> {
         let name = &self.name.clone();
         let Conversion { plan, directory, operation, replaces_state } = match self
-            .find_interrupted(client, known_operations)?
+            .find_interrupted(known_operations)?
         {
             Some(conversion) => {
                 self.apply_default_patterns(&conversion.plan.kept)?;
-                if let Some(running) = conversion.operation.and_then(|id| known_operations.get(id)) {
+                if let Some(running) = known_operations.get(conversion.operation) {
                     ensure!(running.options == self.options(), self.changed_patterns_advice(running));
                 }
                 conversion
@@ -140,21 +135,11 @@ impl ToObjects {
                 self.start(client, known_operations, plan)?
             }
         };
-        if let Some(id) = operation {
-            operation_client::announce(id);
-        }
+        operation_client::announce(operation);
         if directory.is_unfinished() {
             let deployed_names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(plan.kept))]);
-            backup::write_backup(client, &directory, backup::Coverage::AllShards, &deployed_names).map_err(
-                |error| {
-                    match operation {
-                Some(_) => self.explain_failure(client, operation, error),
-                None => error.context(format!(
-                    "{name} is undeployed and its state is unchanged. Run the same command again to resume"
-                )),
-            }
-                },
-            )?;
+            backup::write_backup(client, &directory, backup::Coverage::AllShards, &deployed_names)
+                .map_err(|error| self.explain_failure(client, operation, error))?;
         }
         let backup = VerifiedBackup::open(&self.directory, None);
         // Another backup at this path would replace the workload's state with the wrong rows.
@@ -162,10 +147,6 @@ impl ToObjects {
         let backup = backup.map_err(|error| self.explain_failure(client, operation, error))?;
         let (version, rows) = self.restore_converted(client, &backup, operation, replaces_state)?;
         ConversionPlan::remove(&directory)?;
-        // The last step of an operation resumes the timers itself.
-        if !plan.was_paused && operation.is_none() {
-            client.request(&timers::RESUME, name, &(), &(), LONG_TIMEOUT)?;
-        }
         let follow_up = backup.follow_up(client, &BTreeMap::from([(name.clone(), SavedWorkloadState::Rows)]));
         let path = self.directory.display();
         let backup_note = match directory.ensure_present(&backup.manifest) {
@@ -183,24 +164,12 @@ impl ToObjects {
 
     /// Returns the conversion that an earlier run with this directory left unfinished. Fails if another
     /// operation locks the workload, or if that run is still using the directory.
-    fn find_interrupted(
-        &self,
-        client: &Client,
-        known_operations: &OperationList,
-    ) -> anyhow::Result<Option<Conversion>> {
+    fn find_interrupted(&self, known_operations: &OperationList) -> anyhow::Result<Option<Conversion>> {
         let plan = ConversionPlan::read(&self.directory).filter(|plan| !self.check && plan.name == self.name);
         let holder =
             known_operations.running().find(|operation| operation.summary.workloads.contains(&self.name));
-        let is_resumed = match (&plan, holder) {
-            (Some(ConversionPlan { token: None, cluster, .. }), _) => {
-                *cluster == client.read(&STATUS)?.value.cluster_id
-                    && client.read(&LIST)?.value.iter().all(|workload| workload.name != self.name)
-            }
-            (Some(plan), Some(holder)) => plan.token == holder.token,
-            _ => false,
-        };
-        let Some(plan) = plan.filter(|_| is_resumed) else {
-            let Some(holder) = holder else { return Ok(None) };
+        let Some(holder) = holder else { return Ok(None) };
+        let Some(plan) = plan.filter(|plan| Some(plan.token) == holder.token) else {
             let OperationSummary { id, kind, .. } = &holder.summary;
             ensure!(
                 !self.check,
@@ -216,12 +185,11 @@ impl ToObjects {
                 operation_client::lost_directory_advice(holder)
             );
         };
-        let holder = holder.filter(|_| plan.token.is_some());
         Ok(Some(Conversion {
             plan,
             directory: BackupDir::lock(&self.directory)?,
-            operation: holder.map(|holder| holder.summary.id),
-            replaces_state: holder.is_some_and(|holder| holder.replaces_state),
+            operation: holder.summary.id,
+            replaces_state: holder.replaces_state,
         }))
     }
 
@@ -238,32 +206,17 @@ impl ToObjects {
         known_operations: &OperationList,
         mut plan: ConversionPlan,
     ) -> anyhow::Result<Conversion> {
-        let name = &self.name;
-        let Some(invocation) =
-            operation_client::invocation(known_operations, &self.directory, self.options())
-        else {
-            // Below format level 10, a deploy can still slip in between this check and the undeploy.
-            let (mut latest, _) = self.plan(client)?;
-            ensure!(
-                latest.kept == plan.kept,
-                "{name} was deployed or rolled back during the check; nothing was changed. Run the command \
-                 again"
-            );
-            let directory = latest.save(client, &self.directory)?;
-            client.request(&UNDEPLOY, name, &UndeployQuery::default(), &(), LONG_TIMEOUT)?;
-            return Ok(Conversion { plan: latest, directory, operation: None, replaces_state: false });
-        };
-        plan.token = Some(operation_client::random_token()?);
+        let invocation = operation_client::invocation(known_operations, &self.directory, self.options());
         plan.options = self.options();
         let directory = plan.save(client, &self.directory)?;
         let request = StartOperation {
             kind: OperationType::ToObjects,
-            token: plan.token.context("the plan has no token")?,
-            workload: Some(name.clone()),
+            token: plan.token,
+            workload: Some(self.name.clone()),
             invocation,
         };
         match operation_client::start(client, &request) {
-            Ok(id) => Ok(Conversion { plan, directory, operation: Some(id), replaces_state: false }),
+            Ok(operation) => Ok(Conversion { plan, directory, operation, replaces_state: false }),
             Err(error) => {
                 // After any other error the operation may be running, and needs its plan.
                 let is_rejected = matches!(error.downcast_ref(), Some(ClientError::Rejected { problem, .. })
@@ -314,11 +267,6 @@ impl ToObjects {
     /// Returns the plan for the deployed workload, and the other workloads that may send it messages.
     fn plan(&self, client: &Client) -> anyhow::Result<(ConversionPlan, Vec<String>)> {
         let (name, status) = (&self.name, client.read(&STATUS)?.value);
-        let level = status.formats.map_or(0, |formats| formats.level);
-        ensure!(
-            level >= REQUIRED_LEVEL,
-            "to-objects requires format level {REQUIRED_LEVEL}; upgrade all nodes first"
-        );
         let mut names = client.read(&NAMES)?.value;
         let Some(SavedWorkloadState::Deployed(saved_workload)) =
             names.remove(name).map(|saved_workload| saved_workload.0)
@@ -333,13 +281,11 @@ impl ToObjects {
             }
             _ => false,
         });
-        let was_paused = client.read_resource(&SHOW, name)?.value.workload.paused;
         let plan = ConversionPlan {
             cluster: status.cluster_id,
             name: name.clone(),
-            was_paused,
             kept: saved_workload,
-            token: None,
+            token: operation_client::random_token()?,
             options: Vec::new(),
         };
         Ok((plan, names.into_keys().collect()))
@@ -387,7 +333,7 @@ impl ToObjects {
         &self,
         client: &Client,
         backup: &VerifiedBackup,
-        operation: Option<u64>,
+        operation: u64,
         replaces_state: bool,
     ) -> anyhow::Result<(u64, u64)> {
         let name = &self.name;
@@ -402,19 +348,19 @@ impl ToObjects {
         saved_workload.versions = vec![SavedVersion { version, before: None, spec }];
         (saved_workload.current, saved_workload.newest) = (version, version);
         let names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(saved_workload))]);
-        let spool = match (mapper.convert(backup), operation) {
+        let spool = match mapper.convert(backup) {
             // A row that matches no pattern can be written between the check and the undeploy.
-            (Err(error), Some(id)) if !replaces_state => {
-                operation_client::abort(client, id).with_context(|| format!("{error:#}; aborting failed"))?;
+            Err(error) if !replaces_state => {
+                operation_client::abort(client, operation)
+                    .with_context(|| format!("{error:#}; aborting failed"))?;
                 return Err(
                     error.context(format!("the conversion was aborted, and {name} is serving as before"))
                 );
             }
-            (spool, _) => spool.map_err(|error| self.explain_failure(client, operation, error))?,
+            spool => spool.map_err(|error| self.explain_failure(client, operation, error))?,
         };
         let rows_of: &RowSource<'_> = &|shard, sink| spool.read(shard, sink);
-        let undeployed_after = Some(version - 1).filter(|_| operation.is_none());
-        let begin = Begin { undeployed_after, operation, ..partial::begin_request(backup, &names) };
+        let begin = Begin { operation: Some(operation), ..partial::begin_request(backup, &names) };
         let rows = partial::expected_contents(backup, rows_of)
             .and_then(|expected| partial::restore_rows(client, backup, &begin, &expected, rows_of))
             .map_err(|error| self.explain_failure(client, operation, error))?;

@@ -132,7 +132,6 @@ fn sources(directory: &Path, project: &Project) -> impl Iterator<Item = SourceFi
 fn source_digest(directory: &Path, project: &Project) -> String {
     let mut hasher = Sha256::new();
     hasher.update(format!("{} {}\n", project.language, project.deploy.key_from.is_some()));
-    // Adds nothing for a workload, so that the records of earlier releases stay valid.
     hasher.update(project.kind.placement_world().unwrap_or_default());
     let mut paths: Vec<PathBuf> = sources(directory, project).map(|file| file.path).collect();
     paths.sort();

@@ -61,7 +61,7 @@ impl Import {
         );
         let client = global.client()?;
         durable_objects::check_key(&client, workload, key)?;
-        // A node of an earlier release has no list.
+        // The upload reports a workload that cannot take the import.
         let migrations = deployed_migrations(&client, workload)
             .ok()
             .and_then(|(_, list)| list)

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use serde_json::json;
+use shardloom_api::Code;
 use shardloom_api::migrations::LIST;
 use shardloom_api::text::decode;
-use shardloom_api::{Code, workloads};
 use shardloom_host::sql::{SqlValue, migration_hashes};
 use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::objects::CommitMode;
@@ -119,12 +119,7 @@ fn upload(
     stamp: u128,
 ) -> anyhow::Result<Option<u64>> {
     let bytes = copy.bytes()?;
-    // Nodes of earlier releases have no history, and reject the mode for it.
-    let deployed = client.read(&workloads::LIST)?.value;
-    let has_history =
-        deployed.iter().any(|entry| entry.name == workload && entry.spec.history_seconds.is_some());
-    let mode = if has_history { CommitMode::Migration { stamp } } else { CommitMode::Database { stamp } };
-    match copy.upload(client, workload, mode) {
+    match copy.upload(client, workload, CommitMode::Migration { stamp }) {
         Err(error) if is_rejection(&error, &[Code::Conflict]) => Err(anyhow!(
             "the database of {key:?} was written while its copy was migrated, so the copy was discarded. \
                  Run the command again. If calls keep writing, first deploy the version with the new migration"

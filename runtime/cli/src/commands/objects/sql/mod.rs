@@ -274,13 +274,10 @@ fn read_statement(argument: Option<String>) -> anyhow::Result<Option<String>> {
     Ok(Some(text).filter(|text| !text.trim().is_empty()))
 }
 
-/// Adds the likely cause to an error: a pasted character in `statement`, or a node of an earlier release.
+/// Adds the likely cause to an error, such as a pasted character in `statement`.
 fn explain(mut error: ClientError, statement: &str) -> ClientError {
-    if let ClientError::Rejected { problem, hint } = &mut error {
-        if problem.is(Code::UnknownRoute) {
-            "the node runs a release without SQL: upgrade all nodes".clone_into(&mut problem.detail);
-            *hint = "";
-        } else if problem.detail.contains("sqlite_master may not be modified") {
+    if let ClientError::Rejected { problem, .. } = &mut error {
+        if problem.detail.contains("sqlite_master may not be modified") {
             problem.detail.push_str(". To load a dump with virtual tables, pass its file to --import");
         } else if problem.detail.starts_with("SQLITE_ERROR") {
             problem.detail.push_str(&paste_hint(&problem.detail, statement));
