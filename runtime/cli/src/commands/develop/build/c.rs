@@ -15,14 +15,11 @@ use super::tool::{PYTHON_INSTALL_HINT, pip_install, run, succeeds, tool};
 use super::{WIT, venv, wasi_stubs};
 use crate::project::ProjectKind;
 
-/// The WIT world for C shard handlers.
-const SHARD_HANDLER: &str = "shard-handler";
+/// The WIT world for C shard handlers, and the name by which the SDK's headers refer to its bindings.
+const SHARD_HANDLER: (&str, &str) = ("shard-handler-sql-sending", "shard-handler");
 
-/// The WIT world for C `wasi:http` components. Unused imports are dropped.
-const HTTP: &str = "http-proxy-placed";
-
-/// The suffixes of a world's variants, by preference. The WIT files of an older project lack the newer ones.
-const WORLD_SUFFIXES: [&str; 4] = ["sql-sending", "timed-sending", "timed", "keyvalue"];
+/// The WIT world for C `wasi:http` components, and the name of its bindings.
+const HTTP: (&str, &str) = ("http-proxy-placed-keyvalue", "http-proxy-placed");
 
 /// The name of the bindings of a shard function or weigher, by which the SDK's headers refer to them.
 const PLACEMENT_BINDINGS: &str = "sl-wit";
@@ -33,8 +30,8 @@ const COMPILER: &str = "ziglang==0.17.0";
 pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind, is_http: bool) -> anyhow::Result<()> {
     let (world, bindings) = match kind.placement_world() {
         Some(world) => (world, PLACEMENT_BINDINGS),
-        None if is_http => (HTTP, HTTP),
-        None => (SHARD_HANDLER, SHARD_HANDLER),
+        None if is_http => HTTP,
+        None => SHARD_HANDLER,
     };
     let work = tempfile::tempdir().context("cannot create a temporary build directory")?;
     let link_inputs = write_bindings(&directory.join(WIT), world, bindings, work.path())?;
@@ -115,15 +112,11 @@ fn sources(directory: &Path) -> anyhow::Result<Vec<PathBuf>> {
 }
 
 /// Writes the header, source and type section for `world`, under the name `bindings`. Returns the files to
-/// compile and link.
-///
-/// If the world has a variant with more imports, that variant is used. Unused imports are dropped.
+/// compile and link. Unused imports are dropped.
 fn write_bindings(wit: &Path, world: &str, bindings: &str, work: &Path) -> anyhow::Result<Vec<PathBuf>> {
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(wit).with_context(|| wit.display().to_string())?;
-    let mut variant = WORLD_SUFFIXES.into_iter().map(|suffix| format!("{world}-{suffix}"));
-    let variant = variant.find(|name| resolve.packages[package].worlds.contains_key(name));
-    let id = resolve.select_world(&[package], Some(variant.as_deref().unwrap_or(world)))?;
+    let id = resolve.select_world(&[package], Some(world))?;
     let mut files = Files::default();
     let options =
         wit_bindgen_c::Opts { rename_world: Some(bindings.to_owned()), ..wit_bindgen_c::Opts::default() };

@@ -61,7 +61,7 @@ impl UpdatePlan {
             let list = match read_digest(directory, path)? {
                 None => &mut plan.added,
                 Some(found) if found == wanted => continue,
-                Some(found) if plan.record.is_unedited(path, &found) => &mut plan.updated,
+                Some(found) if plan.record.has(path, &found) => &mut plan.updated,
                 Some(_) if plan.record.has(path, &wanted) => &mut plan.kept,
                 Some(_) => &mut plan.conflicts,
             };
@@ -71,7 +71,7 @@ impl UpdatePlan {
         for path in existing {
             let is_obsolete = !files.contains_key(&path) && updated_parts.contains(&part_of(&path));
             if is_obsolete
-                && read_digest(directory, &path)?.is_some_and(|found| plan.record.is_unedited(&path, &found))
+                && read_digest(directory, &path)?.is_some_and(|found| plan.record.has(&path, &found))
             {
                 plan.removed.push(path);
             }

@@ -13,8 +13,6 @@ use crate::commands::develop::embedded::Files;
 
 /// The file that holds the record. It belongs in version control, like the copy of the SDK.
 pub(crate) const RECORD_FILE: &str = ".shardloom-sdk.json";
-/// The [`digest`] of every file in `sdk` and `wit` that a build of 0.1.0 copied. Those wrote no record.
-const RELEASED_DIGESTS: &str = include_str!("digests-0.1.0.txt");
 /// Digests only have to detect accidents.
 const DIGEST_BYTES: usize = 6;
 
@@ -59,10 +57,6 @@ impl SdkRecord {
 
     pub(super) fn has(&self, path: &str, digest: &str) -> bool {
         self.files.get(path).is_some_and(|recorded| recorded == digest)
-    }
-
-    pub(super) fn is_unedited(&self, path: &str, digest: &str) -> bool {
-        self.has(path, digest) || RELEASED_DIGESTS.contains(digest)
     }
 }
 
