@@ -52,8 +52,6 @@ pub(crate) enum ProjectKind {
     #[default]
     Workload,
     /// A shard function, which maps a workload's keys to shards.
-    #[value(alias = "shard_function")]
-    #[serde(alias = "shard_function")]
     ShardFunction,
     /// A weigher, which assigns weights to shards for rebalancing.
     Weigher,
@@ -104,12 +102,10 @@ pub(crate) enum Language {
     #[serde(alias = "js")]
     Javascript,
     /// Python, built with componentize-py.
-    #[value(alias = "py")]
     Python,
     /// C, built with Zig.
     C,
     /// Go, built with the Go compiler.
-    #[value(alias = "golang")]
     Go,
 }
 

@@ -23,6 +23,7 @@ pub enum Command {
     New(develop::new::New),
     Build(develop::build::Build),
     Sdk(develop::sdk::Sdk),
+    // The test kits in projects that 0.2.0 created run this command as `world`.
     #[command(alias = "world")]
     TestHost(develop::test_host::TestHostCommand),
     Deploy(Box<deployment::deploy::Deploy>),
@@ -44,7 +45,6 @@ pub enum Command {
     Sql(Box<objects::sql::Sql>),
     Migrate(objects::rollout::Migrate),
     History(objects::history::History),
-    #[command(alias = "ask")]
     Query(calls::query::Query),
     Workflow(workflow::Workflow),
     Erase(objects::erase::Erase),

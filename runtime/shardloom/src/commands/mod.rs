@@ -147,28 +147,9 @@ mod tests {
     }
 
     #[test]
-    fn old_names_are_hidden_aliases() {
-        // The parent command, the old name, the new name, and the remaining arguments.
-        let renames = [
-            ("", "ask", "query", "w --method m"),
-            ("", "world", "test-host", "project"),
-            ("messages", "--given-up", "--dead-letters", "w"),
-            ("messages", "--run", "--retry", "17 w k"),
-            ("messages", "--run-all", "--retry-all", "w"),
-            ("timers", "--given-up", "--dead-letters", "w"),
-            ("timers", "--run-all", "--retry-all", "w"),
-            ("restore", "--give-up", "--abort", ""),
-            ("weigher run", "--dry", "--dry-run", ""),
-        ];
-        let parse = |line: String| definition().try_get_matches_from(line.split_whitespace());
-        for (parent, old, new, rest) in renames {
-            let matches = |name| parse(format!("shardloom {parent} {name} {rest}")).unwrap();
-            assert_eq!(matches(old), matches(new), "{parent} {old}");
-            assert!(Cli::from_arg_matches(&matches(old)).is_ok(), "{parent} {old}");
-            let help = parse(format!("shardloom {parent} --help")).unwrap_err().to_string();
-            let shows = |name| help.split_whitespace().any(|word| word == name);
-            assert!(shows(new) && !shows(old), "{old} or {new} in:\n{help}");
-        }
+    fn world_runs_the_test_host() {
+        let matches = |name| definition().try_get_matches_from(["shardloom", name, "project"]).unwrap();
+        assert_eq!(matches("world"), matches("test-host"));
     }
 
     #[test]

@@ -57,7 +57,7 @@ fn host_only_methods_reject_clients() {
         cluster.call(0, "seats", "ada", "set", b"release +10 add 3")?.ensure_ok()?;
         wait_for_total(cluster, "accounts", "ada", "5")?;
         wait_for_total(cluster, "seats", "ada", "3")?;
-        let dead_letters = cluster.cli(&["messages", "accounts", "--given-up"])?;
+        let dead_letters = cluster.cli(&["messages", "accounts", "--dead-letters"])?;
         ensure!(dead_letters.contains("1000") && dead_letters.contains("--host-only"), "{dead_letters}");
         ensure!(cluster.cli(&["workloads", "seats"])?.contains("--host-only 'add'"));
         Ok(())

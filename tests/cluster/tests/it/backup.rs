@@ -319,7 +319,7 @@ fn interrupted_restore_resumes_or_aborts() {
             cluster.cli(&["undeploy", name, "--delete-state"])?;
         }
         interrupt(cluster, &monday)?;
-        cluster.cli(&["restore", "--give-up"])?;
+        cluster.cli(&["restore", "--abort"])?;
         ensure!(in_progress(cluster)?.is_null(), "the restore was not aborted");
         // Two concurrent restores both succeed, even if one starts after the other has finished.
         let mut restores =

@@ -269,7 +269,7 @@ fn deletion_warns_of_messages_and_timers() {
             cluster.cli(&["send", "accounts", key, "--method", "refuse"])?;
         }
         cluster.wait("both messages to be dead-lettered", WAIT_TIMEOUT, |cluster| {
-            let listing = cluster.cli(&["messages", "accounts", "--given-up"])?;
+            let listing = cluster.cli(&["messages", "accounts", "--dead-letters"])?;
             ensure!(listing.contains("bob") && listing.contains("eve"), "{listing}");
             Ok(())
         })?;

@@ -52,7 +52,7 @@ fn erase_removes_only_target_object() {
         call_text(cluster, "kv", CUSTOMER, "put", &PRIVATE.repeat(20_000))?;
         cluster.wait("a message to be dead-lettered", WAIT_TIMEOUT, |cluster| {
             ensure!(
-                cluster.cli(&["messages", "posted", "--given-up"])?.contains(CUSTOMER),
+                cluster.cli(&["messages", "posted", "--dead-letters"])?.contains(CUSTOMER),
                 "a client has made too few calls"
             );
             Ok(())

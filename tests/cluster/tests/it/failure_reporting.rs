@@ -114,7 +114,9 @@ fn counts_failures_and_manages_dead_letters() {
         );
         ensure!(log.contains("method \"GET /spin\"") && !log.contains("secret"), "{log}");
 
-        ensure!(cluster.cli(&["timers", "w", "--run-all"])?.starts_with("retrying 3 dead-lettered timer(s)"));
+        ensure!(
+            cluster.cli(&["timers", "w", "--retry-all"])?.starts_with("retrying 3 dead-lettered timer(s)")
+        );
         cluster.wait("the timers to fail again", WAIT_TIMEOUT, |cluster| check_counts(cluster, 6))?;
         ensure!(cluster.cli(&["timers", "w", "--drop-all"])?.starts_with("deleted 2 dead-lettered timer(s)"));
         let audit = cluster.cli(&["audit"])?;

@@ -71,7 +71,7 @@ fn weigher_balances_load() {
 
         // A dry run reports the weights without applying them.
         let before = weights(cluster, 0)?;
-        let uniform = cluster.cli(&["weigher", "run", "--dry", "--built-in", "uniform"])?;
+        let uniform = cluster.cli(&["weigher", "run", "--dry-run", "--built-in", "uniform"])?;
         ensure!(uniform.contains("nothing was changed") && uniform.contains("PROPOSED"), "{uniform}");
         ensure!(weights(cluster, 0)?.iter().max() > Some(&1), "weights were {before:?}");
 

@@ -52,7 +52,7 @@ pub struct Messages {
     /// Select only messages for this key.
     key: Option<String>,
     /// List dead letters instead of pending messages.
-    #[arg(long = "dead-letters", alias = "given-up", conflicts_with = "change")]
+    #[arg(long = "dead-letters", conflicts_with = "change")]
     given_up: bool,
     /// Maximum number of messages to list, up to 1,000.
     #[arg(long, value_name = "MESSAGES", default_value_t = 100)]
@@ -62,13 +62,13 @@ pub struct Messages {
     #[arg(allow_hyphen_values = true)]
     after: Vec<String>,
     /// Retry the message with this number. A dead letter moves to the end of the key's queue.
-    #[arg(long = "retry", alias = "run", value_name = "NUMBER", requires = "key")]
+    #[arg(long = "retry", value_name = "NUMBER", requires = "key")]
     run: Option<u64>,
     /// Delete the message with this number.
     #[arg(long, value_name = "NUMBER", requires = "key")]
     drop: Option<u64>,
     /// Retry all dead letters in order. If KEY is given, retry only that key's dead letters.
-    #[arg(long = "retry-all", alias = "run-all")]
+    #[arg(long = "retry-all")]
     run_all: bool,
     /// Delete all dead letters. If KEY is given, delete only that key's dead letters.
     #[arg(long)]

@@ -56,7 +56,7 @@ pub struct Timers {
     /// Select only timers for this key.
     key: Option<String>,
     /// List only dead-lettered timers. A repeating timer stays in this list until a later run succeeds.
-    #[arg(long = "dead-letters", alias = "given-up", conflicts_with = "change")]
+    #[arg(long = "dead-letters", conflicts_with = "change")]
     given_up: bool,
     /// Maximum number of timers to list, up to 1,000.
     #[arg(long, value_name = "TIMERS", default_value_t = 100)]
@@ -72,7 +72,7 @@ pub struct Timers {
     #[arg(long, value_name = "NAME", requires = "key")]
     drop: Option<String>,
     /// Retry all dead-lettered timers. If KEY is given, retry only that key's timers.
-    #[arg(long = "retry-all", alias = "run-all")]
+    #[arg(long = "retry-all")]
     run_all: bool,
     /// Delete all dead-lettered one-shot timers. If KEY is given, delete only that key's timers.
     ///

@@ -34,7 +34,7 @@ pub struct Plan {
     #[arg(long, value_name = "FILE|DIR")]
     weigher: Option<PathBuf>,
     /// Simulate a built-in weigher: `uniform` or `by-load`.
-    #[arg(long, alias = "builtin", value_name = "NAME", conflicts_with = "weigher")]
+    #[arg(long, value_name = "NAME", conflicts_with = "weigher")]
     built_in: Option<BuiltInWeigher>,
     /// Pass a value to the weigher: the one given with --weigher, or else the current one. Can be repeated.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value, conflicts_with = "built_in")]

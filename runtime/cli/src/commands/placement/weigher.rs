@@ -58,7 +58,7 @@ enum WeigherAction {
     Run {
         /// Show the weights and their effect without applying them. A dry run can use any weigher, not only
         /// the current one.
-        #[arg(long = "dry-run", alias = "dry")]
+        #[arg(long = "dry-run")]
         dry: bool,
         #[command(flatten)]
         choice: WeigherArgs,
@@ -71,7 +71,7 @@ struct WeigherArgs {
     /// Weigher component file or project directory. A project is built first if it is out of date.
     file: Option<PathBuf>,
     /// Use a built-in weigher: `uniform` (equal weights) or `by-load` (calls and CPU time).
-    #[arg(long, alias = "builtin", value_name = "NAME", conflicts_with = "file")]
+    #[arg(long, value_name = "NAME", conflicts_with = "file")]
     built_in: Option<BuiltInWeigher>,
     /// Pass a value to the weigher. Can be repeated. Values from earlier commands are not kept.
     #[arg(long, value_name = "NAME=VALUE", value_parser = parse_key_value, conflicts_with = "built_in")]

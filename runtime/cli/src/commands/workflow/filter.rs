@@ -1,6 +1,6 @@
 //! The flags that select runs.
 
-use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
+use clap::builder::{PossibleValuesParser, TypedValueParser};
 use clap::{Arg, ArgAction, Args};
 use shardloom_api::workflows::{LIST, WorkflowListQuery, WorkflowRuns, WorkflowStatus};
 
@@ -70,14 +70,8 @@ impl RunFilter {
 }
 
 fn status_parser() -> impl TypedValueParser<Value = WorkflowStatus> {
-    let values = WorkflowStatus::OF_RUNS.map(|status| match status {
-        WorkflowStatus::Cancelled => PossibleValue::new(status.name()).alias("canceled"),
-        _ => PossibleValue::new(status.name()),
-    });
-    PossibleValuesParser::new(values).map(|word| {
-        let named =
-            WorkflowStatus::OF_RUNS.into_iter().find(|status| word.eq_ignore_ascii_case(status.name()));
-        // The only other word that the parser accepts is the alias.
-        named.unwrap_or(WorkflowStatus::Cancelled)
+    PossibleValuesParser::new(WorkflowStatus::OF_RUNS.map(WorkflowStatus::name)).try_map(|word| {
+        let mut statuses = WorkflowStatus::OF_RUNS.into_iter();
+        statuses.find(|status| word.eq_ignore_ascii_case(status.name())).ok_or("unknown status")
     })
 }

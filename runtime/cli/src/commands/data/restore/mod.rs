@@ -79,7 +79,7 @@ pub struct Restore {
     ///
     /// A backup in a bucket is first downloaded to `TMPDIR`. See `shardloom backup --help` for the
     /// credentials.
-    #[arg(value_name = "BACKUP", required_unless_present_any = ["give_up", "past"])]
+    #[arg(value_name = "BACKUP", required_unless_present_any = ["abort", "past"])]
     #[arg(conflicts_with_all = ["backup", "point", "before_version"])]
     directory: Option<PathBuf>,
     /// Restore only this workload, replacing its current state. Can be repeated.
@@ -115,9 +115,8 @@ pub struct Restore {
     #[arg(long)]
     allow_partial: bool,
     /// Abort an interrupted restore, delete the data it restored, and release its locks.
-    #[arg(long = "abort", alias = "give-up")]
-    #[arg(conflicts_with_all = ["directory", "past", "no_deploy", "workload", "shard_function"])]
-    give_up: bool,
+    #[arg(long, conflicts_with_all = ["directory", "past", "no_deploy", "workload", "shard_function"])]
+    abort: bool,
 }
 
 impl Restore {

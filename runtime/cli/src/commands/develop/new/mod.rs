@@ -45,7 +45,7 @@ pub struct New {
     /// Name of the project and of its new directory. A workload is deployed under this name.
     name: String,
     /// Programming language.
-    #[arg(long, alias = "language", value_name = "LANGUAGE", default_value = "typescript")]
+    #[arg(long, value_name = "LANGUAGE", default_value = "typescript")]
     lang: Language,
     /// Starter application of a workload. Defaults to `counter`, or to `handler` in Go and C.
     #[arg(long)]

@@ -19,7 +19,6 @@ pub(super) const README: &str = "README.md";
 #[serde(rename_all = "lowercase")]
 pub(super) enum Template {
     /// A class with one counter per key.
-    #[value(alias = "class")]
     Counter,
     /// A class for chat rooms, with WebSockets.
     Chat,
