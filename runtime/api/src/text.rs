@@ -5,28 +5,29 @@
 use std::borrow::Cow;
 use std::fmt::Write as _;
 
+use encoding_rs::{DecoderResult, UTF_8};
+
 /// The byte order mark, which editors write first to indicate a file's encoding.
 const BOM: char = '\u{feff}';
 
 /// A file's bytes are not text, or use an unsupported encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("not valid UTF-8 text; save the file as UTF-8")]
-pub struct EncodingError;
+#[error("line {line} is not valid UTF-8 text; save the file as UTF-8")]
+pub struct EncodingError {
+    line: usize,
+}
 
 /// Decodes a text file that is UTF-8, or UTF-16 with a byte order mark as written by editors and PowerShell.
+///
+/// NUL is an error, because UTF-16 without a mark would otherwise pass for UTF-8.
 pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
-    let decode_utf16 = |from_bytes: fn([u8; 2]) -> u16| -> Result<String, EncodingError> {
-        let (pairs, rest) = bytes[2..].as_chunks();
-        let text = char::decode_utf16(pairs.iter().copied().map(from_bytes)).collect::<Result<String, _>>();
-        text.ok().filter(|_| rest.is_empty()).ok_or(EncodingError)
-    };
-    match bytes {
-        [0xff, 0xfe, ..] => decode_utf16(u16::from_le_bytes),
-        [0xfe, 0xff, ..] => decode_utf16(u16::from_be_bytes),
-        _ => {
-            let text = str::from_utf8(bytes).map_err(|_| EncodingError)?;
-            Ok(text.strip_prefix(BOM).unwrap_or(text).to_owned())
-        }
+    let mut decoder = UTF_8.new_decoder();
+    let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
+    let mut text = String::with_capacity(capacity.expect("the text fits in memory"));
+    let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
+    match text.find('\0').or((result != DecoderResult::InputEmpty).then_some(text.len())) {
+        Some(offset) => Err(EncodingError { line: 1 + text[..offset].matches('\n').count() }),
+        None => Ok(text),
     }
 }
 
@@ -139,8 +140,20 @@ mod tests {
             assert_eq!(decode(bytes), Ok(TEXT.to_owned()));
         }
         assert_eq!(decode(b""), Ok(String::new()));
-        for bytes in [&b"gr\xfcn"[..], &utf_16[0][..7], b"\xff\xfe\x00\xd8"] {
-            assert_eq!(decode(bytes), Err(EncodingError));
+    }
+
+    #[test]
+    fn invalid_text_names_its_line() {
+        let cases: [(&[u8], usize); 6] = [
+            (b"a\ngr\xfcn\nb", 2),
+            (b"a\nb\n\xc3", 3),
+            (b"\xff\xfea\0\n\0b", 2),
+            (b"\xff\xfe\x00\xd8", 1),
+            (b"a\0\n\0b\0", 1),
+            (b"a\nb\0", 2),
+        ];
+        for (bytes, line) in cases {
+            assert_eq!(decode(bytes), Err(EncodingError { line }), "{bytes:?}");
         }
     }
 

@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::io::Read;
 use std::path::Path;
 
-use anyhow::{anyhow, bail, ensure};
+use anyhow::{Context, bail, ensure};
 use shardloom_api::text::decode;
 use shardloom_host::sql::{is_sql, with_line_feeds};
 use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
@@ -45,7 +45,7 @@ impl Source {
             "it exceeds {TEXT_BYTES_MAX} bytes: load it with `sqlite3`, and import that database"
         );
         let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-        let text = read_text(path)?;
+        let text = decode(&fs::read(path)?).context("it is not an SQLite database")?;
         if extension == "csv" || extension == "tsv" || table.is_some() && !is_sql(&text) {
             let table = table
                 .map_or_else(|| path.file_stem().unwrap_or_default().display().to_string(), str::to_owned);
@@ -54,19 +54,6 @@ impl Source {
         ensure!(extension == "sql" || is_sql(&text), "{UNKNOWN}. To read it as CSV, pass --table");
         Ok(Source::Dump(with_line_feeds(&text)))
     }
-}
-
-fn read_text(path: &Path) -> anyhow::Result<String> {
-    let bytes = fs::read(path)?;
-    let text = decode(&bytes).ok().filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| {
-        let is_valid = |line: &&[u8]| str::from_utf8(line).is_ok() && !line.contains(&0);
-        let line = 1 + bytes.split(|byte| *byte == b'\n').take_while(is_valid).count();
-        anyhow!(
-            "it is not an SQLite database, and line {line} is not UTF-8 text; save a dump or \
-             CSV file as UTF-8"
-        )
-    })
 }
 
 /// Returns the number of pages, if the file is a complete database that an object can use.

@@ -7,9 +7,9 @@ use std::io::{self, Read};
 use std::path::Path;
 use std::str::FromStr;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::{Context, ensure};
 use serde::de::IgnoredAny;
-use shardloom_api::text;
+use shardloom_api::text::decode;
 use shardloom_objects::object::KEY_BYTES_MAX;
 
 /// The largest key file, which holds tens of millions of keys. The file and its keys must fit in memory.
@@ -66,13 +66,17 @@ pub(super) fn read(path: &Path, format: &KeyFormat) -> anyhow::Result<KeyList> {
             "the input exceeds {FILE_BYTES_MAX} bytes: use a sample of it"
         );
         let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-        parse(bytes, extension == "csv" || extension == "tsv", format)
+        parse(&bytes, extension == "csv" || extension == "tsv", format)
     };
     read_keys()
         .with_context(|| if is_stdin { "standard input".to_owned() } else { path.display().to_string() })
 }
 
-fn parse(bytes: Vec<u8>, is_table: bool, format: &KeyFormat) -> anyhow::Result<KeyList> {
+fn parse(bytes: &[u8], is_table: bool, format: &KeyFormat) -> anyhow::Result<KeyList> {
+    ensure!(
+        !matches!(bytes, [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..]),
+        "this is a spreadsheet or an archive: export the keys as CSV"
+    );
     let text = decode(bytes)?;
     ensure!(
         !is_json_array(&text),
@@ -84,7 +88,7 @@ fn parse(bytes: Vec<u8>, is_table: bool, format: &KeyFormat) -> anyhow::Result<K
     );
     let is_quoted = |line: &str| line.len() >= 2 && line.starts_with('"') && line.ends_with('"');
     let mut list = if is_table || format.column.is_some() || lines(&text).all(is_quoted) {
-        table::read_column(&text, format)?
+        table::read_column(&text.replace("\r\n", "\n").replace('\r', "\n"), format)?
     } else {
         read_lines(&text, format.has_header)
     };
@@ -111,26 +115,6 @@ fn is_json_array(text: &str) -> bool {
     items.is_ok_and(|items| !items.is_empty())
 }
 
-/// Decodes the file, and converts its line endings to `\n`.
-fn decode(mut bytes: Vec<u8>) -> anyhow::Result<String> {
-    match bytes[..] {
-        [b'P', b'K', 3, 4, ..] | [0xd0, 0xcf, 0x11, 0xe0, ..] => {
-            bail!("this is a spreadsheet or an archive: export the keys as CSV")
-        }
-        // UTF-16 without a byte order mark.
-        [1..=255, 0, ..] => drop(bytes.splice(..0, [0xff, 0xfe])),
-        [0, 1..=255, ..] => drop(bytes.splice(..0, [0xfe, 0xff])),
-        _ => {}
-    }
-    let text = text::decode(&bytes).with_context(|| {
-        let valid = str::from_utf8(&bytes).err().map_or(0, |error| error.valid_up_to());
-        format!("line {}", 1 + bytes[..valid].iter().filter(|byte| **byte == b'\n').count())
-    })?;
-    ensure!(!text.contains('\0'), "this is not a text file, because it contains NUL bytes: save it as UTF-8");
-    // DOS programs end a file with 0x1a.
-    Ok(text.trim_end_matches('\u{1a}').replace("\r\n", "\n").replace('\r', "\n"))
-}
-
 fn read_lines(text: &str, has_header: Option<bool>) -> KeyList {
     let (mut list, mut keys) = (KeyList::default(), lines(text).peekable());
     // A line such as `customer_id` may also be a key, unless only numbers follow.
@@ -151,12 +135,15 @@ fn read_lines(text: &str, has_header: Option<bool>) -> KeyList {
 
 /// Returns the lines that are not blank, trimmed.
 fn lines(text: &str) -> impl Iterator<Item = &str> {
-    text.lines().map(trim).filter(|line| !line.is_empty())
+    text.split(['\r', '\n']).map(trim).filter(|line| !line.is_empty())
 }
 
-/// Removes spaces and invisible characters, such as the byte order marks of concatenated files.
+/// Removes spaces and invisible characters, such as the byte order marks of concatenated files, and the
+/// character with which DOS programs end a file.
 fn trim(text: &str) -> &str {
-    text.trim_matches(|letter: char| letter.is_whitespace() || matches!(letter, '\u{feff}' | '\u{200b}'))
+    text.trim_matches(|letter: char| {
+        letter.is_whitespace() || matches!(letter, '\u{feff}' | '\u{200b}' | '\u{1a}')
+    })
 }
 
 fn is_header_name(cell: &str) -> bool {

@@ -6,19 +6,18 @@ const KEYS: [&str; 3] = ["acme:1", "b,;\"2", "zoë 3"];
 
 fn keys(bytes: impl Into<Vec<u8>>, column: Option<&str>) -> Result<Vec<String>, String> {
     let format = KeyFormat { column: column.map(|column| column.parse().unwrap()), has_header: None };
-    parse(bytes.into(), false, &format).map(|list| list.keys).map_err(|error| format!("{error:#}"))
+    parse(&bytes.into(), false, &format).map(|list| list.keys).map_err(|error| format!("{error:#}"))
 }
 
 /// Returns the text with every combination of line ending and encoding.
 fn saved_forms(text: &str) -> Vec<Vec<u8>> {
     let mut forms = Vec::new();
     for ending in ["\n", "\r\n", "\r", "\n\n"] {
-        for mark in ["", "\u{feff}"] {
-            let text = format!("{mark}{}", text.replace('\n', ending));
-            forms.push(text.encode_utf16().flat_map(u16::to_le_bytes).collect());
-            forms.push(text.encode_utf16().flat_map(u16::to_be_bytes).collect());
-            forms.push(text.into_bytes());
-        }
+        let text = text.replace('\n', ending);
+        let marked_text = format!("\u{feff}{text}");
+        forms.push(marked_text.encode_utf16().flat_map(u16::to_le_bytes).collect());
+        forms.push(marked_text.encode_utf16().flat_map(u16::to_be_bytes).collect());
+        forms.extend([text.into_bytes(), marked_text.into_bytes()]);
     }
     forms
 }
@@ -70,7 +69,7 @@ fn errors_name_the_cause() {
     let cases: [(&[u8], Option<&str>, &str); 9] = [
         (b"[\n\"a:1\",\n\"b:2\"\n]\n", None, "this is a JSON array"),
         (b"\n \n", None, "found no keys"),
-        (b"a\nzo\xeb\n", None, "line 2: not valid UTF-8"),
+        (b"a\nzo\xeb\n", None, "line 2 is not valid UTF-8"),
         (b"PK\x03\x04", None, "export the keys as CSV"),
         (b"a,b\n1,2\n", Some("c"), r#"no column is named "c"; the columns are 1 "a", 2 "b""#),
         (b"a,b\n1,2\n", Some("3"), "there is no column 3"),
@@ -86,7 +85,7 @@ fn errors_name_the_cause() {
 
 #[test]
 fn pasted_decoration_is_reported() {
-    let parse = |text: &str| super::parse(text.into(), false, &KeyFormat::default());
+    let parse = |text: &str| super::parse(text.as_bytes(), false, &KeyFormat::default());
     assert!(parse("```\na\n```\n").unwrap_err().to_string().contains("Markdown"));
     assert!(parse("a\nb\nTotal\n").unwrap().notes[0].contains("holds totals"));
 }
