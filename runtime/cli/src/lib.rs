@@ -18,6 +18,7 @@ pub mod client;
 pub mod client_error;
 mod commands;
 mod compiled_function;
+mod csv_rows;
 mod deploy_options;
 pub mod descriptors;
 mod duration;

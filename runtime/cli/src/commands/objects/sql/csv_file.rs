@@ -1,31 +1,17 @@
 //! Parses a CSV file with a header row, as spreadsheets save it. Cells are never changed.
 
-use anyhow::{Context, bail, ensure};
-use csv::{ReaderBuilder, StringRecord};
+use anyhow::{Context, ensure};
 
-const DELIMITERS: [u8; 4] = *b",;\t|";
-/// The number of rows from which the delimiter is detected.
-const SAMPLE_ROWS: usize = 100;
+use crate::csv_rows::{self, CsvRow, is_blank};
 
 pub(super) struct CsvFile {
     pub(super) columns: Vec<String>,
     pub(super) rows: Vec<CsvRow>,
 }
 
-pub(super) struct CsvRow {
-    pub(super) line: usize,
-    pub(super) cells: StringRecord,
-}
-
 impl CsvFile {
     pub(super) fn parse(text: &str) -> anyhow::Result<CsvFile> {
-        // DOS tools end a file with this character.
-        let text = text.trim_end_matches('\x1a');
-        let (text, delimiter) = match *text.as_bytes() {
-            [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => (&text[5..], delimiter),
-            _ => (text, detect_delimiter(text)?),
-        };
-        let mut rows = read_rows(text, delimiter);
+        let mut rows = csv_rows::read(text)?;
         let header = rows.next().context("it has no header row")??;
         let columns = column_names(&header)?;
         let check = |row: anyhow::Result<CsvRow>| {
@@ -45,74 +31,6 @@ impl CsvFile {
         let rows = rows.map(check).collect::<anyhow::Result<_>>()?;
         Ok(CsvFile { columns, rows })
     }
-}
-
-/// Picks the delimiter that splits the header, and gives the most rows the same number of cells.
-fn detect_delimiter(text: &str) -> anyhow::Result<u8> {
-    let score = |delimiter| {
-        let mut reader = builder(delimiter).from_reader(text.as_bytes());
-        let rows = reader.records().map_while(Result::ok).filter(|cells| !cells.iter().all(is_blank));
-        let widths = Vec::from_iter(rows.take(SAMPLE_ROWS).map(|cells| cells.len()));
-        let width = *widths.first().filter(|width| **width > 1)?;
-        Some(((widths.iter().filter(|other| **other == width).count(), width), delimiter))
-    };
-    let mut scores = Vec::from_iter(DELIMITERS.into_iter().filter_map(score));
-    scores.sort_unstable();
-    match scores[..] {
-        [.., (second, one), (best, other)] if second == best => bail!(
-            "line 1: the delimiter may be {:?} or {:?}; add a first line such as `sep=;`",
-            char::from(one),
-            char::from(other)
-        ),
-        [.., (_, delimiter)] => Ok(delimiter),
-        // The rows below a title then fail, because they have more cells.
-        [] => {
-            let rows = || text.split(['\r', '\n']).filter(|line| !is_blank(line)).skip(1).take(SAMPLE_ROWS);
-            Ok(DELIMITERS
-                .into_iter()
-                .find(|delimiter| rows().all(|row| row.contains(char::from(*delimiter))))
-                .unwrap_or(b','))
-        }
-    }
-}
-
-fn builder(delimiter: u8) -> ReaderBuilder {
-    let mut builder = ReaderBuilder::new();
-    builder.delimiter(delimiter).has_headers(false).flexible(true);
-    builder
-}
-
-/// Returns the rows that are not blank.
-fn read_rows(text: &str, delimiter: u8) -> impl Iterator<Item = anyhow::Result<CsvRow>> {
-    let mut line = 1;
-    let mut counted = 0;
-    let rows = builder(delimiter).from_reader(text.as_bytes()).into_records().map(move |cells| {
-        let cells = cells?;
-        let offset = cells.position().map_or(0, |position| position.byte() as usize);
-        let source = text[offset..].trim_start_matches(['\r', '\n', '\u{feff}']);
-        let previous = &text[counted..text.len() - source.len()];
-        line += previous.matches(['\r', '\n']).count() - previous.matches("\r\n").count();
-        counted += previous.len();
-        ensure!(has_closed_quotes(source, &cells), "line {line}: a quote is not closed, or text follows it");
-        Ok(CsvRow { line, cells })
-    });
-    rows.filter(|row| !row.as_ref().is_ok_and(|row| row.cells.iter().all(is_blank)))
-}
-
-/// The parser accepts any quoting, so a stray quote would merge rows silently.
-fn has_closed_quotes(mut source: &str, cells: &StringRecord) -> bool {
-    for cell in cells {
-        let mut length = cell.len();
-        if source.starts_with('"') {
-            let quoted = format!("\"{}\"", cell.replace('"', "\"\""));
-            if !source.starts_with(&quoted) {
-                return false;
-            }
-            length = quoted.len();
-        }
-        source = source.get(length + 1..).unwrap_or_default();
-    }
-    true
 }
 
 fn column_names(CsvRow { line, cells }: &CsvRow) -> anyhow::Result<Vec<String>> {
@@ -140,15 +58,12 @@ fn column_names(CsvRow { line, cells }: &CsvRow) -> anyhow::Result<Vec<String>> 
     Ok(names)
 }
 
-fn is_blank(cell: &str) -> bool {
-    cell.trim().is_empty()
-}
-
 #[cfg(test)]
 mod tests {
     use csv::{QuoteStyle, Terminator, WriterBuilder};
 
     use super::*;
+    use crate::csv_rows::DELIMITERS;
 
     #[test]
     fn every_dialect_gives_the_same_cells() {

@@ -1,5 +1,5 @@
 //! Reads keys from a file as editors, shells and spreadsheets save it: one key per line, or a column of a
-//! [`table`]. Every guess about the file's layout is reported in a note.
+//! [`table`]. A detected header is reported in a note.
 
 mod table;
 
@@ -82,20 +82,13 @@ fn parse(bytes: &[u8], is_table: bool, format: &KeyFormat) -> anyhow::Result<Key
         !is_json_array(&text),
         "this is a JSON array: convert it to one key per line, for example with `jq -r '.[]'`"
     );
-    ensure!(
-        !lines(&text).any(|line| line.starts_with("```")),
-        "this is a Markdown code block: remove the lines that start with ```"
-    );
     let is_quoted = |line: &str| line.len() >= 2 && line.starts_with('"') && line.ends_with('"');
     let mut list = if is_table || format.column.is_some() || lines(&text).all(is_quoted) {
-        table::read_column(&text.replace("\r\n", "\n").replace('\r', "\n"), format)?
+        table::read_column(&text, format)?
     } else {
         read_lines(&text, format.has_header)
     };
     ensure!(!list.keys.is_empty(), "found no keys");
-    if let Some(last) = list.keys.last().filter(|last| is_totals_label(last)) {
-        list.notes.push(format!("the last row, {last:?}, was read as a key. Remove it if it holds totals"));
-    }
     let listed = list.keys.len();
     list.keys.sort_unstable();
     list.keys.dedup();
@@ -148,11 +141,6 @@ fn trim(text: &str) -> &str {
 
 fn is_header_name(cell: &str) -> bool {
     HEADER_NAMES.iter().any(|name| cell.eq_ignore_ascii_case(name))
-}
-
-fn is_totals_label(row: &str) -> bool {
-    let label = row.split([',', ';', ':', '\t']).next().unwrap_or(row);
-    ["total", "totals", "grand total", "sum"].iter().any(|name| label.trim().eq_ignore_ascii_case(name))
 }
 
 fn header_note(header: &str) -> String {

@@ -1,210 +1,121 @@
-//! Reads one column of a CSV file whose delimiter and header row are not known in advance.
-
-use std::collections::BTreeMap;
+//! Reads one column of a CSV file whose first row may be a header.
 
 use anyhow::{Context, bail, ensure};
-use csv::{Reader, ReaderBuilder, StringRecord};
 
 use super::{Column, KeyFormat, KeyList, header_note, is_header_name, trim};
+use crate::csv_rows::{self, CsvRow, SAMPLE_ROWS, is_blank};
 
-/// The possible delimiters. In a tie the last wins, since commas are the most likely to be part of a value.
-const DELIMITERS: [u8; 4] = [b'|', b',', b';', b'\t'];
-/// The delimiter for a table with one column. It does not occur in text.
-const NO_DELIMITER: u8 = 0;
-/// The number of rows from which the layout is detected.
-const SAMPLE_ROWS: usize = 100;
-
-/// The first rows of a file, as one delimiter splits them.
-struct TableSample {
-    delimiter: u8,
-    rows: Vec<Vec<String>>,
-}
-
-/// The location of the keys in a table.
-struct TableLayout {
-    delimiter: u8,
-    column: usize,
-    /// The number of title and header rows.
-    skipped_rows: usize,
-    header: Option<Vec<String>>,
-}
-
-/// Returns whether nearly all lines of a text have the same number of columns, and more than one.
+/// Returns whether the first lines of a text form a table with more than one column.
 pub(super) fn has_columns(text: &str) -> bool {
-    let sample = TableSample::detect(text);
-    let (rows, width) = sample.usual_width();
-    width > 1 && rows * 10 >= sample.rows.len() * 9
+    let Ok(rows) = csv_rows::read(text) else { return true };
+    let mut widths = rows.take(SAMPLE_ROWS).map(|row| row.map_or(0, |row| row.cells.len()));
+    widths.next().is_some_and(|first| first > 1 && widths.all(|width| width == first))
 }
 
 /// Reads the keys in the column that `format` names. If it names none, the table must have only one.
 pub(super) fn read_column(text: &str, format: &KeyFormat) -> anyhow::Result<KeyList> {
-    let mut list = KeyList::default();
-    let layout = match &format.column {
-        Some(Column::Name(name)) => {
-            ensure!(format.has_header != Some(false), "without a header, --column must be a number");
-            layout_by_name(text, name)?
-        }
-        column => {
-            let index = if let Some(Column::Index(index)) = column { Some(*index) } else { None };
-            let layout = layout_by_index(text, index, format.has_header)?;
-            list.notes.extend(
-                layout.header.iter().filter_map(|row| row.get(layout.column)).map(|cell| header_note(cell)),
-            );
-            layout
-        }
+    let (mut list, mut rows) = (KeyList::default(), csv_rows::read(text)?);
+    let sample: Vec<CsvRow> = rows.by_ref().take(SAMPLE_ROWS).collect::<anyhow::Result<_>>()?;
+    let Some((first, others)) = sample.split_first() else { return Ok(list) };
+    others.iter().try_for_each(|row| check_width(row, first))?;
+    let column = find_column(first, format.column.as_ref())?;
+    let is_named = matches!(format.column, Some(Column::Name(_)));
+    let has_header = match format.has_header {
+        Some(false) if is_named => bail!("without a header, --column must be a number"),
+        Some(has_header) => has_header,
+        None => is_named || is_header(first, others)?,
     };
-    let (mut reader, mut record) = (reader(text, layout.delimiter), StringRecord::new());
-    let (mut rows, mut without_key, mut last_start) = (0, 0, 0);
-    while reader.read_record(&mut record)? {
-        last_start = record.position().map_or(0, |position| position.byte() as usize);
-        if is_filler(&record) {
-            continue;
-        }
-        rows += 1;
+    if has_header && !is_named {
+        list.notes.push(header_note(cell(first, column)));
+    }
+
+    let mut without_key = 0;
+    let mut add = |row: &CsvRow| {
         // Concatenated exports repeat their header.
-        if rows <= layout.skipped_rows
-            || layout.header.as_ref().is_some_and(|header| record.iter().map(cell).eq(header))
-        {
-            continue;
+        if has_header && cells(row).eq(cells(first)) {
+            return Ok(());
         }
-        match record.get(layout.column).map_or("", cell) {
+        check_width(row, first)?;
+        match cell(row, column) {
             "" => without_key += 1,
-            key if key.contains('\n') => {
-                bail!(
-                    "line {}: the key contains a line break; is a quote not closed?",
-                    line_at(text, last_start)
-                )
-            }
+            key if key.contains(['\r', '\n']) => bail!("line {}: the key contains a line break", row.line),
             key => list.keys.push(key.to_owned()),
         }
-    }
-    // An unclosed quote makes the rest of the file part of one row.
-    let last_row = text.get(last_start..).unwrap_or_default().trim();
-    let is_unclosed = last_row.contains('\n') && last_row.matches('"').count() % 2 == 1;
-    ensure!(!is_unclosed, "line {}: a quote is not closed", line_at(text, last_start));
+        Ok(())
+    };
+    sample.iter().try_for_each(&mut add)?;
+    rows.try_for_each(|row| add(&row?))?;
     if without_key > 0 {
         list.notes.push(format!("ignored {without_key} row(s) in which the column is empty"));
     }
     Ok(list)
 }
 
-/// Finds the first row that has a cell with this name, under the delimiter that gives it the most columns.
-fn layout_by_name(text: &str, name: &str) -> anyhow::Result<TableLayout> {
-    let normalize = |text: &str| text.to_lowercase().split_whitespace().collect::<Vec<_>>().join(" ");
-    let wanted = normalize(name);
-    let find_header = |delimiter| {
-        TableSample::new(text, delimiter).rows.into_iter().zip(1..).find_map(|(row, skipped_rows)| {
-            let exact = row.iter().position(|cell| cell == name);
-            let column = exact.or_else(|| row.iter().position(|cell| normalize(cell) == wanted))?;
-            let delimiter = if row.len() == 1 { NO_DELIMITER } else { delimiter };
-            Some(TableLayout { delimiter, column, skipped_rows, header: Some(row) })
-        })
-    };
-    let layouts = DELIMITERS.into_iter().filter_map(find_header);
-    let layout = layouts.max_by_key(|layout| layout.header.as_ref().map(Vec::len));
-    let layout = layout
-        .with_context(|| format!("no column is named {name:?}; {}", TableSample::detect(text).describe()))?;
-    let header = layout.header.as_deref().unwrap_or_default();
-    let namesakes = header.iter().filter(|cell| **cell == header[layout.column]).count();
-    ensure!(namesakes == 1, "{namesakes} columns are named {name:?}: pass --column with a number");
-    Ok(layout)
+fn check_width(row: &CsvRow, first: &CsvRow) -> anyhow::Result<()> {
+    ensure!(
+        row.cells.iter().skip(first.cells.len()).all(is_blank),
+        "line {} has {} cells, but line {} has {}: remove any lines above the table, and quote values that \
+         contain the delimiter, without a space before the quote",
+        row.line,
+        row.cells.len(),
+        first.line,
+        first.cells.len()
+    );
+    Ok(())
 }
 
-fn layout_by_index(
-    text: &str,
-    index: Option<usize>,
-    has_header: Option<bool>,
-) -> anyhow::Result<TableLayout> {
-    let sample = TableSample::detect(text);
-    let (width, column) = (sample.usual_width().1, index.unwrap_or(0));
-    ensure!(
-        index.is_some() || width == 1,
-        "choose a column with --column NAME or NUMBER; {}",
-        sample.describe()
-    );
-    ensure!(column < width, "there is no column {}; {}", column + 1, sample.describe());
-    let first = sample.first_table_row();
-    let header = sample
-        .rows
-        .get(first)
-        .filter(|row| has_header.unwrap_or_else(|| is_header(row, &sample.rows[first + 1..])));
-    // Without a header, a short first row is more likely to be data than a title.
-    let skipped_rows = header.map_or(0, |_| first + 1);
-    Ok(TableLayout { delimiter: sample.delimiter, column, skipped_rows, header: header.cloned() })
+fn find_column(first: &CsvRow, column: Option<&Column>) -> anyhow::Result<usize> {
+    let (width, columns) = (first.cells.len(), describe(first));
+    match column {
+        None if width == 1 => Ok(0),
+        None => bail!("choose a column with --column NAME or NUMBER; {columns}"),
+        Some(Column::Index(index)) if *index < width => Ok(*index),
+        Some(Column::Index(index)) => bail!("there is no column {}; {columns}", index + 1),
+        Some(Column::Name(name)) => {
+            let normalize = |text: &str| Vec::from_iter(text.split_whitespace().map(str::to_lowercase));
+            let exact = cells(first).position(|cell| cell == name);
+            let index = exact
+                .or_else(|| cells(first).position(|cell| normalize(cell) == normalize(name)))
+                .with_context(|| format!("no column is named {name:?}; {columns}"))?;
+            let namesakes = cells(first).filter(|other| *other == cell(first, index)).count();
+            ensure!(namesakes == 1, "{namesakes} columns are named {name:?}: pass --column with a number");
+            Ok(index)
+        }
+    }
 }
 
 /// Returns whether a row looks like a header: it has a typical column name, or it has no digits although
 /// some column has them in nearly all other rows.
-fn is_header(row: &[String], others: &[Vec<String>]) -> bool {
-    let has_digit = |cell: &String| cell.contains(|letter: char| letter.is_ascii_digit());
-    let is_numeric = |column: usize| {
-        let numeric = others.iter().filter(|other| other.get(column).is_some_and(has_digit)).count();
+fn is_header(row: &CsvRow, others: &[CsvRow]) -> anyhow::Result<bool> {
+    let width = row.cells.len();
+    // Spreadsheets pad a title to the width of the table.
+    let is_filled = |column| others.iter().all(|other| !cell(other, column).is_empty());
+    ensure!(
+        others.is_empty() || !(1..width).any(|column| cell(row, column).is_empty() && is_filled(column)),
+        "line {} has empty cells, and may be a title: remove the lines above the table, or pass --header",
+        row.line
+    );
+    let has_digit = |cell: &str| cell.contains(|letter: char| letter.is_ascii_digit());
+    let is_numeric = |column| {
+        let numeric = others.iter().filter(|other| has_digit(cell(other, column))).count();
         numeric > 0 && numeric * 4 >= others.len() * 3
     };
-    row.iter().any(|cell| is_header_name(cell))
-        || !row.iter().any(has_digit) && (0..row.len()).any(is_numeric)
+    Ok(cells(row).any(is_header_name) || !cells(row).any(has_digit) && (0..width).any(is_numeric))
 }
 
-impl TableSample {
-    fn new(text: &str, delimiter: u8) -> TableSample {
-        let records = reader(text, delimiter).into_records().map_while(Result::ok);
-        let rows = records.filter(|record| !is_filler(record)).take(SAMPLE_ROWS);
-        let rows = rows.map(|record| record.iter().map(|text| cell(text).to_owned()).collect());
-        TableSample { delimiter, rows: rows.collect() }
-    }
-
-    /// Picks the delimiter that splits the most rows into the same number of columns.
-    fn detect(text: &str) -> TableSample {
-        let samples = DELIMITERS.into_iter().map(|delimiter| TableSample::new(text, delimiter));
-        let best =
-            samples.filter(|sample| sample.usual_width().1 > 1).max_by_key(|sample| sample.usual_width().0);
-        best.unwrap_or_else(|| TableSample::new(text, NO_DELIMITER))
-    }
-
-    /// Returns the number of rows that have the most frequent number of columns, and that number.
-    fn usual_width(&self) -> (usize, usize) {
-        let mut rows_by_width: BTreeMap<usize, usize> = BTreeMap::new();
-        for row in &self.rows {
-            *rows_by_width.entry(row.len()).or_default() += 1;
-        }
-        rows_by_width.into_iter().map(|(width, rows)| (rows, width)).max().unwrap_or((0, 1))
-    }
-
-    /// Returns the index of the first row that is not a title.
-    fn first_table_row(&self) -> usize {
-        let width = self.usual_width().1;
-        let filled = |row: &Vec<String>| row.iter().filter(|cell| !cell.is_empty()).count();
-        self.rows.iter().position(|row| filled(row) > 1 && filled(row) * 2 > width).unwrap_or(0)
-    }
-
-    fn describe(&self) -> String {
-        let Some(row) = self.rows.get(self.first_table_row()) else { return "the file is empty".to_owned() };
-        let cells: Vec<String> =
-            row.iter().zip(1..).map(|(cell, number)| format!("{number} {cell:?}")).collect();
-        format!("the columns are {}", cells.join(", "))
-    }
+fn describe(first: &CsvRow) -> String {
+    let names = Vec::from_iter(cells(first).zip(1..).map(|(cell, number)| format!("{number} {cell:?}")));
+    format!("the columns in line {} are {}", first.line, names.join(", "))
 }
 
-fn reader(text: &str, delimiter: u8) -> Reader<&[u8]> {
-    ReaderBuilder::new().delimiter(delimiter).has_headers(false).flexible(true).from_reader(text.as_bytes())
-}
-
-/// Returns whether a row is empty, or is the `sep=;` line that Excel understands.
-fn is_filler(record: &StringRecord) -> bool {
-    let is_first = record.position().is_some_and(|position| position.record() == 0);
-    let content = trim(record.as_slice());
-    content.is_empty() || is_first && content.len() <= 5 && content.starts_with("sep=")
+fn cells(row: &CsvRow) -> impl Iterator<Item = &str> {
+    (0..row.cells.len()).map(|column| cell(row, column))
 }
 
 /// Returns a cell's value. The parser leaves the quotes of a cell that starts with a space.
-fn cell(text: &str) -> &str {
+fn cell(row: &CsvRow, column: usize) -> &str {
+    let text = row.cells.get(column).unwrap_or_default();
     let value = trim(text);
     let unquoted = value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
     unquoted.filter(|_| !text.starts_with('"')).unwrap_or(value)
-}
-
-/// Returns the line number of the row that starts at `offset`, or after the blank lines there.
-fn line_at(text: &str, offset: usize) -> usize {
-    let rest = text.get(offset..).unwrap_or_default().trim_start_matches('\n');
-    1 + text[..text.len() - rest.len()].matches('\n').count()
 }

@@ -34,14 +34,14 @@ fn reads_lines_in_any_form() {
 #[test]
 fn reads_column_in_any_form() {
     for delimiter in [",", ";", "\t", "|"] {
-        for title in ["", "Customers in 2026\n", "Report~~\n~~\n", "sep=~\n"] {
+        for start in ["", "~~\n", "sep=~\n"] {
             let rows = "Total~Customer~Note\n7~acme:1~x\n\"1,5\"~\"b,;\"\"2\"~\"two\nlines\"\n~~\n9~ zoë 3 ~\n4~~y\n";
-            for bytes in saved_forms(&format!("{title}{rows}").replace('~', delimiter)) {
+            for bytes in saved_forms(&format!("{start}{rows}").replace('~', delimiter)) {
                 for column in ["customer", "2"] {
                     assert_eq!(
                         keys(bytes.clone(), Some(column)).unwrap(),
                         KEYS,
-                        "{title:?} {delimiter:?} {column}"
+                        "{start:?} {delimiter:?} {column}"
                     );
                 }
             }
@@ -51,9 +51,12 @@ fn reads_column_in_any_form() {
 
 #[test]
 fn keeps_first_row_and_commas_of_keys() {
-    assert_eq!(keys("a1;1,5\nb2;2,5\n", Some("1")).unwrap(), ["a1", "b2"]);
+    assert_eq!(keys("sep=;\na1;1,5\nb2;2,5\n", Some("1")).unwrap(), ["a1", "b2"]);
     assert_eq!(keys("52.5,13.4\n48.1,11.6\n", None).unwrap(), ["48.1,11.6", "52.5,13.4"]);
-    assert_eq!(keys("place\n52.5,13.4\n48.1,11.6\n", Some("place")).unwrap(), ["48.1,11.6", "52.5,13.4"]);
+    assert_eq!(
+        keys("place\n\"52.5,13.4\"\n\"48.1,11.6\"\n", Some("place")).unwrap(),
+        ["48.1,11.6", "52.5,13.4"]
+    );
     assert_eq!(keys("\"a\"\n\"b,c\"\n", None).unwrap(), ["a", "b,c"]);
 }
 
@@ -66,16 +69,21 @@ fn skips_header_above_numbers() {
 
 #[test]
 fn errors_name_the_cause() {
-    let cases: [(&[u8], Option<&str>, &str); 9] = [
+    let cases: [(&[u8], Option<&str>, &str); 14] = [
         (b"[\n\"a:1\",\n\"b:2\"\n]\n", None, "this is a JSON array"),
         (b"\n \n", None, "found no keys"),
         (b"a\nzo\xeb\n", None, "line 2 is not valid UTF-8"),
         (b"PK\x03\x04", None, "export the keys as CSV"),
-        (b"a,b\n1,2\n", Some("c"), r#"no column is named "c"; the columns are 1 "a", 2 "b""#),
+        (b"a,b\n1,2\n", Some("c"), r#"no column is named "c"; the columns in line 1 are 1 "a", 2 "b""#),
         (b"a,b\n1,2\n", Some("3"), "there is no column 3"),
         (b"a,a\n1,2\n", Some("a"), "2 columns are named"),
         (b"a,b\n1,2\n3,\"4\n5,6\n", Some("a"), "line 3: a quote is not closed"),
-        (b"a,b\n\"1,2\n3,4\n", Some("a"), "line 2: the key contains a line break"),
+        (b"a,b\n\"1\n2\",3\n", Some("a"), "line 2: the key contains a line break"),
+        (b"a\0\n\0", None, "line 1 is not valid UTF-8"),
+        (b"a1;1,5\nb2;2,5\n", Some("1"), "the delimiter may be ',' or ';'"),
+        (b"Report\na,b\n1,2\n", Some("a"), "line 2 has 2 cells, but line 1 has 1"),
+        (b"Report,\na,b\n1,2\n", Some("a"), r#"the columns in line 1 are 1 "Report""#),
+        (b"Report,\na,b\n1,2\n", Some("1"), "may be a title"),
     ];
     for (bytes, column, expected) in cases {
         let error = keys(bytes, column).unwrap_err();
@@ -84,8 +92,15 @@ fn errors_name_the_cause() {
 }
 
 #[test]
-fn pasted_decoration_is_reported() {
-    let parse = |text: &str| super::parse(text.as_bytes(), false, &KeyFormat::default());
-    assert!(parse("```\na\n```\n").unwrap_err().to_string().contains("Markdown"));
-    assert!(parse("a\nb\nTotal\n").unwrap().notes[0].contains("holds totals"));
+fn notes_columns_that_are_read_as_lines() {
+    let notes = |text: &str| parse(text.as_bytes(), false, &KeyFormat::default()).unwrap().notes;
+    assert!(notes("a,1\nb,2\n")[0].contains("pass --column"));
+    assert!(notes("a,1\nb\n").is_empty());
+}
+
+#[test]
+fn reads_rows_after_the_sample() {
+    let rows = String::from_iter((0..300).map(|number| format!("{number},x\n")));
+    assert_eq!(keys(format!("id,note\n{rows}id,note\n300,x\n"), Some("1")).unwrap().len(), 301);
+    assert!(keys(format!("{rows}1,x,y\n"), Some("1")).unwrap_err().starts_with("line 301 has 3 cells"));
 }

@@ -1,0 +1,94 @@
+//! Splits CSV text into rows, with the delimiter that it declares or uses.
+
+use anyhow::{bail, ensure};
+use csv::{ReaderBuilder, StringRecord};
+
+pub(crate) const DELIMITERS: [u8; 4] = *b",;\t|";
+/// The number of rows from which a file's layout is detected.
+pub(crate) const SAMPLE_ROWS: usize = 100;
+
+pub(crate) struct CsvRow {
+    pub(crate) line: usize,
+    pub(crate) cells: StringRecord,
+}
+
+/// Returns the rows that are not blank. Fails if the delimiter is ambiguous.
+pub(crate) fn read(text: &str) -> anyhow::Result<impl Iterator<Item = anyhow::Result<CsvRow>>> {
+    // DOS tools end a file with this character.
+    let text = text.trim_end_matches('\x1a');
+    Ok(match *text.as_bytes() {
+        [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => read_rows(&text[5..], delimiter),
+        _ => read_rows(text, detect_delimiter(text)?),
+    })
+}
+
+/// Picks the delimiter that splits the first row, and gives the most rows the same number of cells.
+fn detect_delimiter(text: &str) -> anyhow::Result<u8> {
+    let score = |delimiter| {
+        let mut reader = builder(delimiter).from_reader(text.as_bytes());
+        let rows = reader.records().map_while(Result::ok).filter(|cells| !cells.iter().all(is_blank));
+        let widths = Vec::from_iter(rows.take(SAMPLE_ROWS).map(|cells| cells.len()));
+        let width = *widths.first().filter(|width| **width > 1)?;
+        Some(((widths.iter().filter(|other| **other == width).count(), width), delimiter))
+    };
+    let mut scores = Vec::from_iter(DELIMITERS.into_iter().filter_map(score));
+    scores.sort_unstable();
+    match scores[..] {
+        [.., (second, one), (best, other)] if second == best => bail!(
+            "line 1: the delimiter may be {:?} or {:?}; add a first line such as `sep=;`",
+            char::from(one),
+            char::from(other)
+        ),
+        [.., (_, delimiter)] => Ok(delimiter),
+        // The rows below a title then fail, because they have more cells.
+        [] => {
+            let rows = || text.split(['\r', '\n']).filter(|line| !is_blank(line)).skip(1).take(SAMPLE_ROWS);
+            Ok(DELIMITERS
+                .into_iter()
+                .find(|delimiter| rows().all(|row| row.contains(char::from(*delimiter))))
+                .unwrap_or(b','))
+        }
+    }
+}
+
+fn builder(delimiter: u8) -> ReaderBuilder {
+    let mut builder = ReaderBuilder::new();
+    builder.delimiter(delimiter).has_headers(false).flexible(true);
+    builder
+}
+
+fn read_rows(text: &str, delimiter: u8) -> impl Iterator<Item = anyhow::Result<CsvRow>> {
+    let mut line = 1;
+    let mut counted = 0;
+    let rows = builder(delimiter).from_reader(text.as_bytes()).into_records().map(move |cells| {
+        let cells = cells?;
+        let offset = cells.position().map_or(0, |position| position.byte() as usize);
+        let source = text[offset..].trim_start_matches(['\r', '\n', '\u{feff}']);
+        let previous = &text[counted..text.len() - source.len()];
+        line += previous.matches(['\r', '\n']).count() - previous.matches("\r\n").count();
+        counted += previous.len();
+        ensure!(has_closed_quotes(source, &cells), "line {line}: a quote is not closed, or text follows it");
+        Ok(CsvRow { line, cells })
+    });
+    rows.filter(|row| !row.as_ref().is_ok_and(|row| row.cells.iter().all(is_blank)))
+}
+
+/// The parser accepts any quoting, so a stray quote would merge rows silently.
+fn has_closed_quotes(mut source: &str, cells: &StringRecord) -> bool {
+    for cell in cells {
+        let mut length = cell.len();
+        if source.starts_with('"') {
+            let quoted = format!("\"{}\"", cell.replace('"', "\"\""));
+            if !source.starts_with(&quoted) {
+                return false;
+            }
+            length = quoted.len();
+        }
+        source = source.get(length + 1..).unwrap_or_default();
+    }
+    true
+}
+
+pub(crate) fn is_blank(cell: &str) -> bool {
+    cell.trim().is_empty()
+}
