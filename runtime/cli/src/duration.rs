@@ -4,23 +4,21 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use jiff::{Span, SpanRelativeTo};
 use serde::{Deserialize, Serialize};
 
-/// Parses a whole, positive number followed by a unit. A number without a unit is in seconds.
+/// Parses a positive number of whole milliseconds. A number without a unit is in seconds.
 pub(crate) fn parse(text: &str) -> Option<Duration> {
-    let digits = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-    let (count, unit) = text.split_at(digits);
-    let count = count.parse::<u64>().ok().filter(|count| *count > 0)?;
-    let unit_seconds = match unit.trim() {
-        "ms" => return Some(Duration::from_millis(count)),
-        "" | "s" => 1,
-        "m" | "min" => 60,
-        "h" => 3_600,
-        "d" => 86_400,
-        "w" => 7 * 86_400,
-        _ => return None,
+    let duration = match text.parse() {
+        Ok(seconds) => Duration::from_secs(seconds),
+        // jiff would read a time of day, such as `09:30:00`, as a duration.
+        Err(_) if text.contains(':') => return None,
+        Err(_) => {
+            let span: Span = text.parse().ok()?;
+            span.to_duration(SpanRelativeTo::days_are_24_hours()).ok()?.try_into().ok()?
+        }
     };
-    count.checked_mul(unit_seconds).map(Duration::from_secs)
+    (!duration.is_zero() && duration.subsec_nanos().is_multiple_of(1_000_000)).then_some(duration)
 }
 
 /// A timeout given on the command line or in `shardloom.toml`.
@@ -169,7 +167,7 @@ mod tests {
             assert_eq!(text.parse::<Timeout>().unwrap().ms, ms, "{text}");
         }
         assert_eq!([1_500, 60_000].map(|ms| Timeout { ms }.to_string()), ["1500ms", "60s"]);
-        for text in ["", "60", "0s", "-1s", "1y", "99999999m", "s"] {
+        for text in ["", "60", "0s", "-1s", "1y", "99999999m", "s", "1us", "1s ago"] {
             assert!(text.parse::<Timeout>().is_err(), "{text:?}");
         }
     }
@@ -177,7 +175,10 @@ mod tests {
     #[test]
     fn age_requires_unit() {
         assert_eq!("2d".parse::<Age>().unwrap().to_string(), "48h");
-        assert!("30".parse::<Age>().is_err());
+        // `6M` may mean months. As minutes, it would delete backups.
+        for text in ["30", "6M", "6mo"] {
+            assert!(text.parse::<Age>().is_err(), "{text}");
+        }
     }
 
     #[test]
@@ -187,7 +188,7 @@ mod tests {
         {
             assert_eq!(text.parse::<Lifetime>().unwrap().seconds, seconds, "{text}");
         }
-        for text in ["", "0", "0d", "-1", "1y", "d", "1.5h", "500ms", "99999999999999999d"] {
+        for text in ["", "0", "0d", "-1", "1y", "d", "1.5s", "09:30:00", "500ms", "99999999999999999d"] {
             assert!(text.parse::<Lifetime>().is_err(), "{text:?}");
         }
     }
