@@ -92,11 +92,7 @@ impl Call {
     pub fn idempotent(self) -> Call {
         let mut bytes = [0; 16];
         getrandom::fill(&mut bytes).expect("the system provides randomness");
-        let mut key = String::with_capacity(32);
-        for byte in bytes {
-            write!(key, "{byte:02x}").expect("writing to a string cannot fail");
-        }
-        self.idempotent_under(key)
+        self.idempotent_under(format!("{:032x}", u128::from_be_bytes(bytes)))
     }
 
     /// Sets the idempotency key, so that the call executes at most once. The key must be 1 to 255 bytes, and

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use data_encoding::HEXLOWER;
 use serde_json::json;
 use shardloom_api::calls::{CALL, TIMEOUT_HEADER};
 use shardloom_protocol::workload::TIMEOUT_MAX;
@@ -96,10 +97,7 @@ fn reply_to_json(reply: &RawResponse) -> serde_json::Value {
     });
     match std::str::from_utf8(&reply.body) {
         Ok(text) => value["body"] = json!(text),
-        Err(_) => {
-            let hex: String = reply.body.iter().map(|byte| format!("{byte:02x}")).collect();
-            value["body_hex"] = json!(hex);
-        }
+        Err(_) => value["body_hex"] = json!(HEXLOWER.encode(&reply.body)),
     }
     value
 }

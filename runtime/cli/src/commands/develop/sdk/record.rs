@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::Context;
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -64,7 +65,7 @@ impl SdkRecord {
 pub(super) fn digest(path: &str, content: &[u8]) -> String {
     let name = path.rsplit('/').next().unwrap_or(path);
     let hash = Sha256::digest(format!("{name}\n{}", normalize(content)));
-    hash[..DIGEST_BYTES].iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&hash[..DIGEST_BYTES])
 }
 
 /// Undoes the changes that Git and editors make on Windows.

@@ -5,8 +5,7 @@ use std::fmt::Display;
 use std::str::{FromStr, Split};
 
 use anyhow::{Context, anyhow};
-
-const DIGITS: &[u8; 16] = b"0123456789abcdef";
+use data_encoding::HEXLOWER_PERMISSIVE;
 
 /// Reads the remaining values of a line.
 pub(super) struct LineReader<'a>(Split<'a, char>);
@@ -23,10 +22,7 @@ impl<'a> LineReader<'a> {
 
     pub(super) fn optional_bytes(&mut self) -> anyhow::Result<Option<Vec<u8>>> {
         let Some(word) = self.0.next().filter(|word| *word != "-") else { return Ok(None) };
-        let digit = |digit: u8| char::from(digit).to_digit(16);
-        let byte = |pair: &[u8]| u8::try_from(digit(pair[0])? << 4 | digit(*pair.get(1)?)?).ok();
-        let bytes: Option<Vec<u8>> = word.as_bytes().chunks(2).map(byte).collect();
-        bytes.map(Some).context("a value is not valid hexadecimal")
+        HEXLOWER_PERMISSIVE.decode(word.as_bytes()).ok().map(Some).context("a value is not valid hexadecimal")
     }
 
     pub(super) fn bytes(&mut self) -> anyhow::Result<Vec<u8>> {
@@ -57,8 +53,7 @@ impl LineBuilder {
     pub(super) fn optional_bytes(mut self, bytes: Option<impl AsRef<[u8]>>) -> LineBuilder {
         let Some(bytes) = bytes else { return LineBuilder(self.0 + " -") };
         self.0.push(' ');
-        let digits = bytes.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 15]);
-        self.0.extend(digits.map(|digit| char::from(DIGITS[usize::from(digit)])));
+        HEXLOWER_PERMISSIVE.encode_append(bytes.as_ref(), &mut self.0);
         self
     }
 
