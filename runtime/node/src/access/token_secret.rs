@@ -1,5 +1,6 @@
 //! API token secrets.
 
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 use shardloom_control::AccessTokens;
 
@@ -10,7 +11,7 @@ const BYTES: usize = 24;
 pub(crate) fn generate() -> Result<String, getrandom::Error> {
     let mut secret = [0; BYTES];
     getrandom::fill(&mut secret)?;
-    Ok(secret.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(HEXLOWER.encode(&secret))
 }
 
 /// Returns the digest of a secret, which is stored in the control log.

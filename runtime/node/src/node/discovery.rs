@@ -4,6 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
 use anyhow::{Context, ensure};
+use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
 use shardloom_api::text::{decode, trim_token};
 use shardloom_cluster::{BootstrapPlan, DiscoveryConfig};
@@ -62,7 +63,7 @@ impl DiscoveryResult {
 
 fn admin_token(secret: &str) -> String {
     let digest = Sha256::digest(format!("shardloom admin token\0{secret}"));
-    digest.iter().take(24).map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&digest[..24])
 }
 
 /// Reads the cluster secret from a file, tolerating the encodings, quotes and line endings that editors add.

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use parking_lot::{Mutex, MutexGuard};
 use sha2::{Digest, Sha256};
 use shardloom_protocol::secret_keys::SecretKey;
@@ -122,28 +123,19 @@ fn copy_path(file: &Path) -> PathBuf {
 
 /// Returns the contents of both files.
 fn encode(by_id: &BTreeMap<u64, [u8; 32]>) -> [String; 2] {
-    let text: String = by_id.iter().map(|(id, key)| format!("{id:016x} {}\n", hex(key))).collect();
+    let text: String =
+        by_id.iter().map(|(id, key)| format!("{id:016x} {}\n", HEXLOWER_PERMISSIVE.encode(key))).collect();
     let copy = text.lines().map(|line| format!("{line} {}\n", checksum(line))).collect();
     [text, copy]
 }
 
 fn checksum(line: &str) -> String {
-    hex(&Sha256::digest(line)[..4])
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER_PERMISSIVE.encode(&Sha256::digest(line)[..4])
 }
 
 fn parse_line(line: &str) -> Option<(u64, [u8; 32])> {
     let (id, digits) = line.split_once(' ')?;
-    let mut key = [0; 32];
-    if digits.len() != 2 * key.len() || !digits.is_ascii() {
-        return None;
-    }
-    for (byte, digits) in key.iter_mut().zip(digits.as_bytes().chunks(2)) {
-        *byte = u8::from_str_radix(std::str::from_utf8(digits).ok()?, 16).ok()?;
-    }
+    let key = HEXLOWER_PERMISSIVE.decode(digits.as_bytes()).ok()?.try_into().ok()?;
     Some((u64::from_str_radix(id, 16).ok()?, key))
 }
 

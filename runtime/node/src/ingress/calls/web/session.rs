@@ -5,6 +5,7 @@
 //! response, and strips it from each request. The component only sees its own IDs.
 
 use axum::http::{HeaderMap, HeaderName, HeaderValue, header};
+use data_encoding::HEXLOWER;
 use sha2::{Digest, Sha256};
 use shardloom_protocol::key_from::KeyFrom;
 
@@ -25,7 +26,7 @@ pub(crate) struct Session {
 /// Derives a session key from `text`.
 pub(crate) fn derive_key(text: &str) -> String {
     let digest: [u8; 32] = Sha256::digest(text).into();
-    digest[..KEY_CHARS / 2].iter().map(|byte| format!("{byte:02x}")).collect()
+    HEXLOWER.encode(&digest[..KEY_CHARS / 2])
 }
 
 /// Splits a value into the component's session ID and the key, if a node has appended one.
