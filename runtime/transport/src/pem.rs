@@ -1,6 +1,8 @@
 //! Tolerant parsing of PEM files. An editor may have added a byte order mark, two files may have been
 //! concatenated without a newline, and a secret store may have joined all lines into one.
 
+use encoding_rs::UTF_8;
+
 /// The delimiter around the labels of a PEM block.
 const DASHES: &str = "-----";
 /// The line length of a PEM body.
@@ -8,10 +10,9 @@ const LINE_CHARS: usize = 64;
 
 /// Returns the blocks of a PEM file in standard form. Text between blocks is dropped.
 pub fn normalize(file: &[u8]) -> Vec<u8> {
-    // PEM is ASCII, so dropping the zero bytes from UTF-16 yields the same text.
-    let text: String =
-        file.iter().filter(|byte| byte.is_ascii() && **byte != 0).map(|byte| char::from(*byte)).collect();
-    let (mut blocks, mut rest) = (String::new(), text.as_str());
+    // Text between blocks may be in any encoding. In a block, an invalid byte fails the Base64 decoding.
+    let (text, _, _) = UTF_8.decode(file);
+    let (mut blocks, mut rest) = (String::new(), text.as_ref());
     while let Some((label, after)) = next_block(rest) {
         let end = format!("{DASHES}END {label}{DASHES}");
         let Some((body, next)) = after.split_once(&end) else { break };
