@@ -17,7 +17,7 @@ use super::csv_import::CsvFlags;
 use super::import_source::{Source, count_pages};
 use super::local_copy::{LocalCopy, read_stamp};
 use super::migrate::deployed_migrations;
-use super::{csv_import, file_header, paste_hint};
+use super::{csv_import, file_header, pasted_text};
 use crate::client::{Client, LONG_TIMEOUT};
 use crate::commands::data::restore::past::undo_hint;
 use crate::commands::durable_objects;
@@ -147,7 +147,7 @@ impl Import {
     fn load_dump(&self, dump: &str) -> anyhow::Result<LocalCopy<'_>> {
         let mut copy = LocalCopy::empty(&self.key)?;
         let check = copy.load_dump(dump)?.map_err(|error| {
-            anyhow!("{}{}; nothing was changed", error.message, paste_hint(&error.message, dump))
+            anyhow!("{}{}; nothing was changed", error.message, pasted_text::hint(&error.message, dump))
         })?;
         if let Some(violation) = check.violation {
             output::print_stderr(format!("shardloom: warning: {}", escape_line(&violation.message)));

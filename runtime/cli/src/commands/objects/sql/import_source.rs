@@ -10,7 +10,7 @@ use shardloom_host::sql::{is_sql, with_line_feeds};
 use shardloom_objects::sql_pages::{PAGE_BYTES, Page};
 
 use super::csv_file::CsvFile;
-use super::file_header;
+use super::{file_header, pasted_text};
 
 /// The largest dump or CSV file. It must fit in SQLite's memory of 1 GiB, beside the work that it causes.
 const TEXT_BYTES_MAX: u64 = 512 << 20;
@@ -52,6 +52,7 @@ impl Source {
             return Ok(Source::Csv { file: CsvFile::parse(&text)?, table });
         }
         ensure!(extension == "sql" || is_sql(&text), "{UNKNOWN}. To read it as CSV, pass --table");
+        pasted_text::check_spaces(&text)?;
         Ok(Source::Dump(with_line_feeds(&text)))
     }
 }

@@ -16,6 +16,7 @@ use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::objects::CommitMode;
 
 use super::local_copy::{LocalCopy, read_stamp};
+use super::pasted_text;
 use crate::client::Client;
 use crate::commands::data::restore::past::undo_hint;
 use crate::commands::durable_objects;
@@ -187,5 +188,9 @@ fn read_migration(path: &Path) -> anyhow::Result<MigrationScript> {
     ensure!(!is_down, "{name} reverts a migration: pass only the files that the workload applies");
     let cannot_read = || format!("cannot read {name}");
     let script = decode(&fs::read(path).with_context(cannot_read)?).with_context(cannot_read)?;
+    // Not an error, because a migration that objects have applied can no longer be edited.
+    if let Err(error) = pasted_text::check_spaces(&script) {
+        output::print_stderr(format!("shardloom: warning: {name}: {error}"));
+    }
     Ok(MigrationScript { name, script })
 }

@@ -14,6 +14,7 @@ pub(super) mod migrate;
 mod page_rows;
 mod parameters;
 mod past_database;
+mod pasted_text;
 mod result_formats;
 mod result_table;
 
@@ -25,7 +26,7 @@ use clap::{ArgGroup, Args};
 use shardloom_api::Code;
 use shardloom_api::endpoint::JSON_BODY_BYTES_MAX;
 use shardloom_api::sql::{EXECUTE, SqlRequest, SqlResult};
-use shardloom_api::text::{confusable_hint, decode, escape_json, escape_multiline};
+use shardloom_api::text::{decode, escape_json, escape_multiline};
 
 use self::import::Replacement;
 use self::parameters::Parameter;
@@ -271,6 +272,7 @@ fn read_statement(argument: Option<String>) -> anyhow::Result<Option<String>> {
         "commands that start with a dot belong to the `sqlite3` program. To list the tables, omit the statement. \
          To show the schema, run `SELECT sql FROM sqlite_schema`"
     );
+    pasted_text::check_spaces(&text)?;
     Ok(Some(text).filter(|text| !text.trim().is_empty()))
 }
 
@@ -280,16 +282,10 @@ fn explain(mut error: ClientError, statement: &str) -> ClientError {
         if problem.detail.contains("sqlite_master may not be modified") {
             problem.detail.push_str(". To load a dump with virtual tables, pass its file to --import");
         } else if problem.detail.starts_with("SQLITE_ERROR") {
-            problem.detail.push_str(&paste_hint(&problem.detail, statement));
+            problem.detail.push_str(&pasted_text::hint(&problem.detail, statement));
         }
     }
     error
-}
-
-/// Returns a hint if the statement that failed has a pasted character outside its strings.
-fn paste_hint(message: &str, script: &str) -> String {
-    let start = message.rsplit_once("(line ").and_then(|(_, rest)| rest.trim_end_matches(')').parse().ok());
-    confusable_hint(&shardloom_host::sql::unquoted_from_line(script, start.unwrap_or(1)))
 }
 
 fn describe(request: &SqlRequest, result: &SqlResult) -> String {
