@@ -1,4 +1,7 @@
 //! Feed updates, and an incremental parser for server-sent events that does no I/O.
+//!
+//! A general-purpose parser would drop the `encoding` field of binary events, and the comment that gives the
+//! reason for closing a feed.
 
 use std::mem;
 use std::time::Duration;
