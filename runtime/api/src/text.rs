@@ -12,9 +12,11 @@ const BOM: char = '\u{feff}';
 
 /// A file's bytes are not text, or use an unsupported encoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line} is not valid UTF-8 text; save the file as UTF-8")]
-pub struct EncodingError {
-    line: usize,
+pub enum EncodingError {
+    #[error("line {line} is not valid UTF-8 text; save the file as UTF-8")]
+    Malformed { line: usize },
+    #[error("line {line} contains a NUL character; remove it, or save the file as UTF-8")]
+    Nul { line: usize },
 }
 
 /// Decodes a text file that is UTF-8, or UTF-16 with a byte order mark as written by editors and PowerShell.
@@ -25,9 +27,11 @@ pub fn decode(bytes: &[u8]) -> Result<String, EncodingError> {
     let capacity = decoder.max_utf8_buffer_length_without_replacement(bytes.len());
     let mut text = String::with_capacity(capacity.expect("the text fits in memory"));
     let (result, _) = decoder.decode_to_string_without_replacement(bytes, &mut text, true);
-    match text.find('\0').or((result != DecoderResult::InputEmpty).then_some(text.len())) {
-        Some(offset) => Err(EncodingError { line: 1 + text[..offset].matches('\n').count() }),
-        None => Ok(text),
+    let line_after = |text: &str| 1 + text.matches('\n').count();
+    match (text.split_once('\0'), result) {
+        (Some((before, _)), _) => Err(EncodingError::Nul { line: line_after(before) }),
+        (None, DecoderResult::InputEmpty) => Ok(text),
+        (None, _) => Err(EncodingError::Malformed { line: line_after(&text) }),
     }
 }
 
@@ -144,17 +148,13 @@ mod tests {
 
     #[test]
     fn invalid_text_names_its_line() {
-        let cases: [(&[u8], usize); 6] = [
-            (b"a\ngr\xfcn\nb", 2),
-            (b"a\nb\n\xc3", 3),
-            (b"\xff\xfea\0\n\0b", 2),
-            (b"\xff\xfe\x00\xd8", 1),
-            (b"a\0\n\0b\0", 1),
-            (b"a\nb\0", 2),
-        ];
+        let cases: [(&[u8], usize); 4] =
+            [(b"a\ngr\xfcn\nb", 2), (b"a\nb\n\xc3", 3), (b"\xff\xfea\0\n\0b", 2), (b"\xff\xfe\x00\xd8", 1)];
         for (bytes, line) in cases {
-            assert_eq!(decode(bytes), Err(EncodingError { line }), "{bytes:?}");
+            assert_eq!(decode(bytes), Err(EncodingError::Malformed { line }), "{bytes:?}");
         }
+        assert_eq!(decode(b"a\0\n\0b\0"), Err(EncodingError::Nul { line: 1 }));
+        assert_eq!(decode(b"a\nb\0"), Err(EncodingError::Nul { line: 2 }));
     }
 
     #[test]

@@ -79,7 +79,7 @@ fn errors_name_the_cause() {
         (b"a,a\n1,2\n", Some("a"), "2 columns are named"),
         (b"a,b\n1,2\n3,\"4\n5,6\n", Some("a"), "line 3: a quote is not closed"),
         (b"a,b\n\"1\n2\",3\n", Some("a"), "line 2: the key contains a line break"),
-        (b"a\0\n\0", None, "line 1 is not valid UTF-8"),
+        (b"a\0\n\0", None, "line 1 contains a NUL"),
         (b"a1;1,5\nb2;2,5\n", Some("1"), "the delimiter may be ',' or ';'"),
         (b"Report\na,b\n1,2\n", Some("a"), "line 2 has 2 cells, but line 1 has 1"),
         (b"Report,\na,b\n1,2\n", Some("a"), r#"the columns in line 1 are 1 "Report""#),
