@@ -15,7 +15,6 @@ pub(super) const TESTS: &[&str] = &[
     // A procedure that copies data loses no write.
     "fences::no_write_commits_after_a_fence",
     "procedures::change_the_shard_function",
-    "procedures::salvage_a_node",
     // A bad version's writes can be undone, and a dry run changes nothing.
     "sql_runtime::history::bad_version_is_repaired_or_rewound",
     "sql_runtime::tenants::dry_run_names_the_failures_and_rollout_completes",

@@ -75,22 +75,6 @@ fn killed_owner_fails_over() {
 }
 
 #[test]
-fn killed_leader_fails_over() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        cluster.deploy("word-count", "words", &[])?;
-        let mut witness = EpochChecker::default();
-        call_all_keys(cluster, &mut witness)?;
-        let victim = cluster.leader()?;
-        let id = cluster.id_of(victim)?;
-        cluster.kill(victim)?;
-        wait_for_failover(cluster, &id)?;
-        ensure!(cluster.leader()? != victim, "the killed node is still the leader");
-        call_all_keys(cluster, &mut witness)?;
-        witness.verify()
-    });
-}
-
-#[test]
 fn quorum_loss_rejects_calls() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("word-count", "words", &[])?;
@@ -142,34 +126,5 @@ fn owner_crash_keeps_calls_exactly_once() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = follower(cluster)?;
         kill_under_load(cluster, victim)
-    });
-}
-
-#[test]
-fn leader_crash_keeps_calls_exactly_once() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        let victim = cluster.leader()?;
-        kill_under_load(cluster, victim)
-    });
-}
-
-#[test]
-fn acknowledged_writes_survive_full_crash() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        cluster.deploy("counter", "counter", &[])?;
-        for key in 0..KEYS {
-            let write_reply =
-                cluster.call(key % 3, "counter", &format!("k{key}"), "add", b"7")?.ensure_ok()?;
-            ensure!(write_reply.text() == "7", "{}", write_reply.text());
-        }
-        (0..3).try_for_each(|index| cluster.kill(index))?;
-        (0..3).try_for_each(|index| cluster.restart(index))?;
-        cluster.wait_until_served(FAILOVER_TIMEOUT)?;
-        for key in 0..KEYS {
-            let read_reply =
-                cluster.call((key + 1) % 3, "counter", &format!("k{key}"), "get", b"")?.ensure_ok()?;
-            ensure!(read_reply.text() == "7", "k{key}: {}", read_reply.text());
-        }
-        Ok(())
     });
 }

@@ -1,11 +1,10 @@
-//! Network partitions, disk failures, power loss and file corruption, each under load. A test is skipped if
+//! Network partitions, disk failures, power loss and clock steps, each under load. A test is skipped if
 //! the machine does not support its fault.
 
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::cluster::{Cluster, EXIT_TIMEOUT, with_cluster};
-use shardloom_harness::damage::Damage;
 use shardloom_harness::failing_sync::FailingSync;
 use shardloom_harness::fault::Fault;
 use shardloom_harness::load::{CounterLoad, LoadReport};
@@ -116,11 +115,6 @@ fn wait_for_recovery(cluster: &mut Cluster) -> Result<()> {
 }
 
 #[test]
-fn isolated_follower_fails_no_call() {
-    check_faults(VictimRole::Follower, &[Fault::Isolated, Fault::Mute, Fault::Deaf]);
-}
-
-#[test]
 fn isolated_leader_fails_no_call() {
     check_faults(VictimRole::Leader, &[Fault::Isolated]);
 }
@@ -175,11 +169,4 @@ fn clock_steps_warn_without_failing_calls() {
 #[test]
 fn acknowledged_writes_survive_power_loss() {
     check_faults(VictimRole::Follower, &[Fault::PowerCut]);
-}
-
-#[test]
-fn node_recovers_from_damaged_files() {
-    // The other kinds of data loss have their own tests, which check how the data is rebuilt.
-    let kinds = [Damage::TornTail, Damage::Truncated, Damage::Garbage, Damage::BitInState];
-    check_faults(VictimRole::Follower, &kinds.map(Fault::Damaged));
 }

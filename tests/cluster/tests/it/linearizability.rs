@@ -1,12 +1,11 @@
-//! Checks the call histories of shared objects, and the totals of bank transfers, while nodes fail.
-//! `cargo xtask faults` does the same for longer and with more kinds of faults.
+//! Checks the call histories of shared objects while their owner is suspended. The simulator and
+//! `cargo xtask faults` check them under other kinds of fault.
 
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::bank::{self, BankLoad};
 use shardloom_harness::clients::wait_for_more_calls;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::shared::{SharedLoad, SharedReport};
@@ -73,19 +72,6 @@ fn wait_for_failover(cluster: &Cluster, victim: &str, survivor: usize) -> Result
 }
 
 #[test]
-fn linearizable_and_available_after_owner_crash() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        let (victim, seed) = (follower(cluster)?, 11);
-        let record = under_load(cluster, seed, &[victim], |cluster, completed| {
-            cluster.fail_over(victim, FAILOVER_TIMEOUT)?;
-            wait_for_calls(completed, OPS_PER_STEP)?;
-            cluster.restart(victim)
-        })?;
-        record.verify().with_context(|| format!("seed {seed}"))
-    });
-}
-
-#[test]
 fn linearizable_after_owner_suspension() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let (victim, seed) = (follower(cluster)?, 12);
@@ -97,39 +83,5 @@ fn linearizable_after_owner_suspension() {
             cluster.resume(victim)
         })?;
         record.verify().with_context(|| format!("seed {seed}"))
-    });
-}
-
-#[test]
-fn crashes_and_drains_conserve_money() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        cluster.deploy(bank::WORKLOAD, bank::WORKLOAD, &[])?;
-        let nodes = cluster.urls();
-        let load =
-            BankLoad { nodes, clients: 4, seed: 14, name: "bank".to_owned(), completed: AtomicU64::new(0) };
-        let ((), counts) = load.run_during(|| {
-            for victim in [follower(cluster)?, cluster.leader()?] {
-                let drained_id = cluster.id_of((victim + 1) % 3)?;
-                wait_for_calls(&load.completed, OPS_PER_STEP)?;
-                cluster.wait("the node to be drained", FAILOVER_TIMEOUT, |cluster| {
-                    cluster.cli(&["node", "drain", &drained_id])
-                })?;
-                wait_for_calls(&load.completed, OPS_PER_STEP)?;
-                cluster.kill(victim)?;
-                cluster.restart(victim)?;
-                // The leader may just have been killed, which can lose the response, so retry.
-                cluster.wait("the drained node to be added again", FAILOVER_TIMEOUT, |cluster| {
-                    cluster.cli(&["node", "add", &drained_id])
-                })?;
-                cluster.wait_for_members(3, FAILOVER_TIMEOUT)?;
-                cluster.wait_until_served(FAILOVER_TIMEOUT)?;
-            }
-            wait_for_calls(&load.completed, OPS_PER_STEP)
-        })?;
-        ensure!(
-            counts.transfers > OPS_PER_STEP && counts.checks > OPS_PER_STEP,
-            "too few operations completed"
-        );
-        Ok(())
     });
 }

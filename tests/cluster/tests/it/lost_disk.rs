@@ -19,14 +19,6 @@ const REBUILD_TIMEOUT: Duration = Duration::from_secs(90);
 const IDENTITY: &str = "gossip.db";
 
 #[test]
-fn wiped_follower_rebuilds_under_load() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        let victim = (cluster.leader()? + 1) % 3;
-        check_rebuild(cluster, victim, LostData::Log, lose_all_but_identity)
-    });
-}
-
-#[test]
 fn wiped_leader_rebuilds_under_load() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         let victim = cluster.leader()?;

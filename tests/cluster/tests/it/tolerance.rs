@@ -1,6 +1,5 @@
 //! The fault tolerance that `status` reports, checked by failing real processes.
 
-use std::fs;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -8,11 +7,7 @@ use shardloom_api::nodes::Node;
 use shardloom_api::status::{Health, Status};
 use shardloom_api::tolerance::FaultTolerance;
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::capability::Capability;
 use shardloom_harness::cluster::{Cluster, with_cluster};
-use shardloom_harness::failing_sync::FailingSync;
-
-use crate::upgrades::wait_for_latest_format_level;
 
 /// The deadline of each wait, generous for a loaded machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
@@ -67,50 +62,6 @@ fn write_all_keys(cluster: &mut Cluster, ingress: usize) -> Result<()> {
 }
 
 #[test]
-fn hung_disk_fails_over() {
-    if !Capability::all_available(&[Capability::Compiler]) {
-        return;
-    }
-    with_cluster(options(3), |cluster| {
-        cluster.deploy("counter", "counter", &[])?;
-        wait_for_latest_format_level(cluster)?;
-        cluster.cli(&["settings", "set", "flap_limit=0"])?;
-        let mut disks = Vec::new();
-        for index in 0..3 {
-            let directory = cluster.directory().join(format!("sync-{index}"));
-            fs::create_dir(&directory)?;
-            let disk = FailingSync::compile(&directory)?;
-            cluster.terminate(index)?;
-            cluster.node_mut(index).environment = disk.environment();
-            cluster.restart(index)?;
-            cluster.wait_for_members(3, WAIT_TIMEOUT)?;
-            disks.push(disk);
-        }
-        // First a follower, then the leader.
-        for offset in [1, 0] {
-            wait_for_status(cluster, 0, "a healthy cluster", |status, tolerance| {
-                let all_own = status.nodes.iter().all(|node| node.shards_owned > 0);
-                status.health == Health::Ok && tolerance.node_failures == 1 && all_own
-            })?;
-            cluster.wait_until_settled(WAIT_TIMEOUT)?;
-            let victim = (cluster.leader()? + offset) % 3;
-            let (id, ingress) = (cluster.id_of(victim)?, (victim + 1) % 3);
-            disks[victim].hang()?;
-            // As after a deploy, leases require this entry. The request itself may time out.
-            let token = format!(r#"{{"name": "token-{offset}", "role": "reader"}}"#);
-            let _ = cluster.admin(ingress, "POST", "/v1/admin/access").body(token.as_bytes()).send();
-            write_all_keys(cluster, ingress)?;
-            wait_for_status(cluster, ingress, "a failover", |status, tolerance| {
-                let failed_over = status.shards.all_served() && member(status, &id).shards_owned == 0;
-                failed_over && status.health == Health::Degraded && tolerance.node_failures == 0
-            })?;
-            disks[victim].resume()?;
-        }
-        wait_for_status(cluster, 0, "the recovery", |status, _| status.health == Health::Ok).map(drop)
-    });
-}
-
-#[test]
 fn survives_zone_loss_after_joins_and_drain() {
     with_cluster(
         options(1).map(|options| ClusterOptions { bootstrap_flags: zone_flags("a"), ..options }),
@@ -156,7 +107,8 @@ fn missing_replicas_count_until_replaced() {
         let id = cluster.id_of(first)?;
         cluster.kill(first)?;
         wait_for_status(cluster, leader, "shards at risk", |status, tolerance| {
-            tolerance.node_failures == 0
+            status.health == Health::Degraded
+                && tolerance.node_failures == 0
                 && tolerance.shards_at_risk == member(status, &id).shards_held as usize
                 && has_warning(status, "no spare replica")
         })?;

@@ -2,6 +2,7 @@
 
 use std::process::Command;
 
+use shardloom_harness::procedures::PROCEDURES;
 use shardloom_harness::{artefacts, capability};
 
 /// Returns whether the sweep has passed, and its output. Returns `None` if this machine cannot run it.
@@ -38,6 +39,11 @@ fn assert_finds(mutation: &str, arguments: &str) {
 #[test]
 fn each_scenario_passes() {
     assert_passes("--seeds=7 --seconds=8");
+}
+
+#[test]
+fn each_procedure_passes() {
+    assert_passes(&format!("--seeds={} --scenario=procedures", PROCEDURES.len()));
 }
 
 #[test]

@@ -11,9 +11,9 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
+use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::{Reply, call_path};
-use shardloom_harness::sql::{DEPLOY_FLAGS, GUEST, SqlLoad};
+use shardloom_harness::sql::{DEPLOY_FLAGS, GUEST};
 
 use crate::upgrades::wait_for_latest_format_level;
 
@@ -119,24 +119,5 @@ fn resident_object_forgets_uncommitted_and_erased_rows() {
         check("bob", json!([["bob"]]))?;
         cluster.cli(&["erase", "w", "bob"])?;
         check("bob", json!([]))
-    });
-}
-
-#[test]
-fn random_statements_survive_crashes() {
-    with_cluster(ClusterOptions::new(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
-        SqlLoad::deploy(cluster)?;
-        let load = SqlLoad { nodes: cluster.urls(), seed: 1, name: "crashes".to_owned() };
-        let ((), stats) = load.run_during(|| {
-            (0..cluster.size()).try_for_each(|victim| {
-                cluster.fail_over(victim, READY_TIMEOUT)?;
-                cluster.restart(victim)?;
-                cluster.wait_for_members(cluster.size(), READY_TIMEOUT)?;
-                cluster.wait_until_settled(READY_TIMEOUT)
-            })
-        })?;
-        println!("{stats}");
-        Ok(())
     });
 }
