@@ -27,7 +27,7 @@ pub(crate) struct RunOptions {
     /// Inject only these kinds of fault. By default, each seed picks some.
     #[arg(long = "fault", value_name = "KINDS", value_delimiter = ',')]
     pub(crate) faults: Vec<FaultKind>,
-    /// Plant a bug, to check that the scenarios find it. All but the syncs need a test build.
+    /// Plant a bug, and fail unless a seed finds it. All but the syncs need a test build.
     #[arg(long, value_name = "BUG")]
     pub(crate) mutation: Option<Mutation>,
     /// The nodes' log filter, as in SHARDLOOM_LOG. Another filter gives another schedule.

@@ -12,7 +12,7 @@ use rustix::thread::{CpuSet, sched_getaffinity};
 use shardloom_harness::artefacts;
 use shardloom_harness::clients::run_clients;
 
-use crate::plan::{FaultKind, Plan, RunOptions, Scenario, name};
+use crate::plan::{FaultKind, Mutation, Plan, RunOptions, Scenario, name};
 use crate::report::{FAULT_SOURCE, FaultCounts, Report};
 use crate::sandbox::Sandbox;
 use crate::scenarios;
@@ -42,7 +42,7 @@ pub(crate) struct Sweep {
     #[command(flatten)]
     options: RunOptions,
     /// Run each seed twice, and fail if the runs differ.
-    #[arg(long)]
+    #[arg(long, conflicts_with = "mutation")]
     twice: bool,
     /// Continue after a seed has failed.
     #[arg(long)]
@@ -86,6 +86,9 @@ impl Sweep {
         run_clients(cpus.iter().cycle().skip(first_cpu).take(jobs), |cpu| {
             while let Some(plan) = next_seed().map(|seed| self.plan(seed)) {
                 let (report, log) = self.run_seed(&sandbox, &plan, *cpu)?;
+                if report.violation.is_some() && plan.options.mutation.is_some() {
+                    self.check_without_mutation(&sandbox, &plan, *cpu)?;
+                }
                 let mut totals = totals.lock();
                 self.print_run(&plan, &report, &log)?;
                 totals.add(plan.seed, &report);
@@ -94,12 +97,12 @@ impl Sweep {
         })?;
         let totals = totals.into_inner();
         totals.print(started);
+        if let Some(mutation) = self.options.mutation {
+            return totals.check_found(mutation);
+        }
         ensure!(totals.failed_seeds.is_empty(), "failed seeds: {:?}", totals.failed_seeds);
         if self.twice {
             println!("Each seed ran twice, with equal hashes.");
-        }
-        if self.options.mutation.is_some() {
-            println!("No seed found the mutation. Run more seeds, and use a test build unless it is a sync.");
         }
         totals.check_effects(expects_all_kinds)
     }
@@ -145,6 +148,17 @@ impl Sweep {
             }
         }
         Ok((report, log))
+    }
+
+    /// Fails unless a failed seed passes without its mutation. Otherwise any bug would count as a find.
+    fn check_without_mutation(&self, sandbox: &Sandbox, plan: &Plan, cpu: usize) -> Result<()> {
+        let plan = Plan { options: RunOptions { mutation: None, ..plan.options.clone() }, ..plan.clone() };
+        let (report, log) = self.run_seed(sandbox, &plan, cpu)?;
+        if report.violation.is_some() {
+            self.print_run(&plan, &report, &log)?;
+            bail!("seed {} also fails without the mutation", plan.seed);
+        }
+        Ok(())
     }
 
     fn print_run(&self, plan: &Plan, report: &Report, log: &str) -> Result<()> {
@@ -214,6 +228,16 @@ impl Totals {
             "{passed} of {} seeds passed: {} simulated seconds in {seconds} s",
             self.runs, self.simulated_seconds
         );
+    }
+
+    fn check_found(&self, mutation: Mutation) -> Result<()> {
+        let mutation = name(&mutation);
+        ensure!(
+            !self.failed_seeds.is_empty(),
+            "no seed found the mutation {mutation}: run more seeds, and use a test build unless it is a sync"
+        );
+        println!("Seeds {:?} found the mutation {mutation}, and pass without it.", self.failed_seeds);
+        Ok(())
     }
 
     /// Fails if a long sweep has injected a kind of fault without effect, or has missed one unexpectedly.

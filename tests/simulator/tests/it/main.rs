@@ -24,16 +24,14 @@ fn assert_passes(arguments: &str) {
     }
 }
 
-/// Checks that a sweep fails, and that its replay command gives the same violation.
+/// Checks that a sweep finds a mutation, and that its replay command gives the same violation.
 fn assert_finds(mutation: &str, arguments: &str) {
     let Some((has_passed, text)) = sweep(&format!("--mutation={mutation} {arguments}")) else { return };
-    assert!(!has_passed, "{text}");
+    assert!(has_passed, "{text}");
     let field = |name| text.lines().find_map(|line| line.strip_prefix(name)).expect(&text);
     let (options, _) = field("Replay:    cargo xtask simulator ").split_once(" --binary").expect(&text);
     let (_, replay) = sweep(options).expect("the simulator has just run");
     assert!(replay.contains(field("Violation:")), "{text}\n{replay}");
-    // The failure must be due to the mutation.
-    assert_passes(&options.replace(&format!(" --mutation {mutation}"), ""));
 }
 
 #[test]
@@ -69,7 +67,15 @@ fn edit_keeps_its_restore_point_despite_a_lost_reply() {
 }
 
 mod mutations {
-    use super::assert_finds;
+    use super::{assert_finds, sweep};
+
+    #[test]
+    fn missed_mutation_fails_the_sweep() {
+        // This scenario sets no timers.
+        let arguments = "--mutation=timer-refire --scenario=bootstrap --seeds=1 --seconds=1";
+        let Some((has_passed, text)) = sweep(arguments) else { return };
+        assert!(!has_passed && text.contains("no seed found the mutation timer-refire"), "{text}");
+    }
 
     #[test]
     fn missing_epoch_check_is_found() {
