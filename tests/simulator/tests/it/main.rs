@@ -45,6 +45,12 @@ fn each_procedure_passes() {
 }
 
 #[test]
+fn salvage_replays() {
+    let seed = PROCEDURES.iter().position(|procedure| procedure.name == "salvage_a_node");
+    assert_passes(&format!("--seed={} --scenario=procedures --twice", seed.expect("the procedure exists")));
+}
+
+#[test]
 fn broken_link_is_survived_and_replays() {
     assert_passes("--seeds=2 --seconds=15 --scenario=liveness --fault=cut,one-way-cut --twice");
 }

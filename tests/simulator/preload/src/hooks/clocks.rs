@@ -1,13 +1,16 @@
-//! Clocks and sleeps.
+//! Clocks, file times and sleeps.
 
-use libc::{c_int, clockid_t, timespec};
+use libc::{c_char, c_int, c_uint, clockid_t, timespec};
 
 use super::machine::LocalMachine;
 use crate::scheduler::Turn;
+use crate::system::check;
 use crate::world::{Effect, Event, SECOND, world};
 
-/// The wall clock at the start of a run, 2026-01-01. The kernel's file times are always later.
+/// The wall clock at the start of a run, 2026-01-01.
 const START_TIME: u64 = 1_767_225_600 * SECOND;
+/// The modification time of every file. No run lasts until then, so no file is deleted for its age.
+const FILE_TIME: u64 = START_TIME + 86_400 * SECOND;
 /// The monotonic clock of machine 0 after its boot. Other machines have multiples of it.
 const INITIAL_UPTIME: u64 = 100 * SECOND;
 /// The time that a clock read takes, so that no two reads are equal.
@@ -16,6 +19,13 @@ const READ_TIME: u64 = 200;
 hooks! {
     fn clock_gettime(turn, clock: clockid_t, time: *mut timespec) -> c_int {
         time.write(read(&turn, clock));
+        Ok(0)
+    }
+
+    fn statx(_turn, fd: c_int, path: *const c_char, flags: c_int, mask: c_uint, status: *mut libc::statx) -> c_int {
+        check(libc::statx(fd, path, flags, mask, status))?;
+        (*status).stx_mtime.tv_sec = (FILE_TIME / SECOND) as _;
+        (*status).stx_mtime.tv_nsec = 0;
         Ok(0)
     }
 
