@@ -82,5 +82,4 @@ extern "C" fn attach(argument_count: c_int, arguments: *const *const c_char) {
     if let Some(directory) = data_option.nth(1) {
         hooks::assign_machine(directory.as_ref().as_ref());
     }
-    hooks::redirect_vdso();
 }

@@ -174,15 +174,7 @@ impl AdminLoad {
             let action = if operation.id.is_multiple_of(2) { "resume" } else { "abort" };
             self.reset(&["operations", action, &operation.id.to_string()], ResetResult::Unknown, None)?;
         }
-        let (result, backups) = (self.deploy(None), self.backups.lock().clone());
-        // Before format level 10, only repeating a restore completes it.
-        if result.is_err() && status.formats.is_some_and(|formats| formats.level < 10) {
-            for (directory, _) in &backups {
-                let _ =
-                    self.reset(&["restore", directory, "--workload", WORKLOAD], ResetResult::Unknown, None);
-            }
-        }
-        result
+        self.deploy(None)
     }
 
     /// Runs a command that replaces the workload's state with `result`.

@@ -83,10 +83,7 @@ fn wait_for_tolerance(cluster: &mut Cluster, nemesis: &Nemesis) -> Result<()> {
         thread::sleep(STATUS_DELAY);
         nemesis.restart_stopped(cluster)?;
         let status = cluster.status(cluster.first_running()?)?;
-        // Builds before format level 10 report only the replicas.
-        let is_replicated = status.shards.all_served() && status.shards.under_replicated == 0;
-        let is_promised =
-            status.fault_tolerance.map_or(is_replicated, |tolerance| tolerance.node_failures > 0);
+        let is_promised = status.fault_tolerance.is_some_and(|tolerance| tolerance.node_failures > 0);
         ensure!(is_promised, "{:?}", status.warnings);
         Ok(())
     })

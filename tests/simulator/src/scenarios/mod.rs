@@ -27,8 +27,6 @@ const SMALL_DISK_BYTES: u64 = 320 << 20;
 const SMALL_DISK_FLAGS: [&str; 2] =
     ["--set=limits.disk_low_bytes=67108864", "--set=limits.disk_high_bytes=83886080"];
 
-const GATEWAY_LEVEL: u32 = 11;
-
 pub(crate) fn run(plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
     let random = &mut plan.random(Stream::Scenario);
     match plan.scenario {
@@ -75,13 +73,9 @@ fn start_cluster(nemesis: &Nemesis, random: &mut Random) -> Result<Cluster> {
 
 fn calls(cluster: &mut Cluster, plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
     SharedLoad::deploy(cluster)?;
-    // A released binary may have no gateways.
-    let with_gateway = cluster.status(0)?.formats.is_some_and(|formats| formats.level >= GATEWAY_LEVEL);
-    if with_gateway {
-        SharedLoad::deploy_gateway(cluster)?;
-    }
+    SharedLoad::deploy_gateway(cluster)?;
     let load = SharedLoad {
-        with_gateway,
+        with_gateway: true,
         healthy: Vec::new(),
         faulty: cluster.urls(),
         clients: 8,

@@ -68,8 +68,8 @@ pub(crate) struct Faults {
     /// plans, at random; and run commands of every kind at two terminals, some of them interrupted.
     #[arg(long)]
     operate: bool,
-    /// Begin each run on nodes of a build of older formats, and replace them by this one meanwhile.
-    /// SHARDLOOM_OLDER_BIN may name the older one.
+    /// Start each run on the previous release, and upgrade the nodes during the fault. SHARDLOOM_RELEASED_BIN
+    /// names its binary.
     #[arg(long)]
     upgrade: bool,
     /// Show that a build with this promise broken is caught, in place of everything else. SHARDLOOM_BIN may
@@ -107,10 +107,6 @@ impl Faults {
                 );
                 continue;
             }
-            if self.upgrade && kind == FaultKind::Delay {
-                eprintln!("Delay is skipped: older format levels do not enforce deadlines across nodes");
-                continue;
-            }
             outcomes.push(match kind {
                 FaultKind::Bank => self.run_sequence(kind, seed, |cluster| {
                     bank::run(cluster, self.faults, self.clients, seed)
@@ -132,7 +128,7 @@ impl Faults {
 
     /// Starts a cluster that supports this kind of fault.
     fn cluster(&self, kind: FaultKind, nodes: usize) -> Result<Cluster> {
-        let binary = self.upgrade.then(artefacts::older_binary).transpose()?;
+        let binary = self.upgrade.then(artefacts::released_binary).transpose()?;
         let mut options = ClusterOptions { shards: self.shards, binary, ..ClusterOptions::new(nodes)? };
         if kind == FaultKind::Classes {
             options.flags.extend(classes::NODE_FLAGS.map(str::to_owned));
@@ -141,9 +137,9 @@ impl Faults {
             Some(fault) => fault.configure(options)?,
             None => options,
         })?;
-        if !self.upgrade {
-            run::disable_flap_protection(&cluster)?;
-        }
+        // A cluster of 0.2.0 reaches its format level a few seconds after startup.
+        run::wait_for_readable_level(&cluster)?;
+        run::disable_flap_protection(&cluster)?;
         Ok(cluster)
     }
 
@@ -170,17 +166,21 @@ impl Faults {
         Ok(report)
     }
 
-    /// Performs all runs of one kind. They share a cluster, unless each starts on an older build.
+    /// Performs all runs of one kind. They share a cluster, unless each starts on the previous release.
     fn repeat(&self, kind: FaultKind, seed: u64) -> Result<FaultReport> {
         let mut cluster = self.cluster(kind, self.nodes())?;
-        run::deploy(&cluster, self.upgrade)?;
-        let links = (kind == FaultKind::Delay).then(|| run::prepare_delay(&mut cluster)).transpose()?;
+        run::deploy(&cluster)?;
+        let prepare_links = |cluster: &mut Cluster| {
+            (kind == FaultKind::Delay).then(|| run::prepare_delay(cluster)).transpose()
+        };
+        let mut links = prepare_links(&mut cluster)?;
         let mut outcome = FaultReport::new(kind);
         for number in 1..=self.runs {
             let seed = seed + number as u64;
             if self.upgrade && number > 1 {
                 cluster = self.cluster(kind, self.nodes())?;
-                run::deploy(&cluster, self.upgrade)?;
+                run::deploy(&cluster)?;
+                links = prepare_links(&mut cluster)?;
             }
             let run = FaultRun {
                 kind,
@@ -192,18 +192,9 @@ impl Faults {
                 links: links.as_ref(),
             };
             let describe = || format!("{kind:?}, run {number}, seed {}", run.seed);
-            // An older build does not support SQL.
-            let results = if self.upgrade {
-                run.execute(&mut cluster)
-            } else {
-                sql::run_during(&mut cluster, seed, |cluster| run.execute(cluster)).map(
-                    |(results, sql_stats)| {
-                        outcome.sql_stats.get_or_insert_default().merge(sql_stats);
-                        results
-                    },
-                )
-            };
-            let check_result = results.and_then(|results| {
+            let results = sql::run_during(&mut cluster, seed, |cluster| run.execute(cluster));
+            let check_result = results.and_then(|(results, sql_stats)| {
+                outcome.sql_stats.get_or_insert_default().merge(sql_stats);
                 eprintln!("{}: {}", describe(), results.format_line());
                 results.check(kind.may_fail() || self.upgrade)?;
                 Ok(results)

@@ -52,7 +52,7 @@ pub(super) fn prove(faults: &Faults, broken: BrokenGuarantee, seed: u64) -> Resu
         log.contains(BROKEN_MARKER),
         "this is an ordinary build: its log does not contain {BROKEN_MARKER:?}"
     );
-    run::deploy(&cluster, false)?;
+    run::deploy(&cluster)?;
     if broken == BrokenGuarantee::Fdatasync {
         // Otherwise the power cut would destroy the cluster's own agreed state before an acknowledged write
         // could be found missing.

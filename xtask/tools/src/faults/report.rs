@@ -67,9 +67,7 @@ impl FaultReport {
         self.failed += (results.counters.failures.len() + results.record.failures.len()) as u64;
         self.gaps.push(results.summary.longest_gap);
         self.slowest.push(results.slowest());
-        if let Some(feed_stats) = results.feed_stats {
-            self.feed_stats.get_or_insert_default().merge(feed_stats);
-        }
+        self.feed_stats.get_or_insert_default().merge(results.feed_stats);
         if let Some(evidence) = &results.delay {
             self.delay.get_or_insert_default().add(evidence.summary());
         }

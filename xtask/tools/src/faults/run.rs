@@ -43,7 +43,7 @@ pub(super) struct FaultRun<'a> {
     pub(super) seed: u64,
     /// Whether admin operations run concurrently.
     pub(super) with_operator: bool,
-    /// Whether the nodes start on a build with older formats and are upgraded to this one during the run.
+    /// Whether the nodes start on the previous release and are upgraded during the run.
     pub(super) with_upgrade: bool,
     /// The links to delay. Only for [`FaultKind::Delay`].
     pub(super) links: Option<&'a Links>,
@@ -55,8 +55,7 @@ pub(super) struct RunResults {
     pub(super) record: SharedReport,
     pub(super) summary: SharedStats,
     pub(super) durable_calls: DurableCallStats,
-    /// `None` if the nodes start on an older build.
-    pub(super) feed_stats: Option<LiveStats>,
+    pub(super) feed_stats: LiveStats,
     /// Details of the fault that its kind does not imply.
     pub(super) details: String,
     /// The concurrent admin activity.
@@ -65,32 +64,23 @@ pub(super) struct RunResults {
     pub(super) delay: Option<Evidence>,
 }
 
-/// Deploys the workloads of the loads. An older build may not support objects.
-pub(super) fn deploy(cluster: &Cluster, is_older: bool) -> Result<()> {
-    if is_older {
-        return SharedLoad::WORKLOADS.iter().try_for_each(|guest| cluster.deploy(guest, guest, &[]));
-    }
-    // Deploys are rejected until the leader raises the format level, a few seconds after startup.
-    cluster.wait("the workloads to deploy", RESTART_TIMEOUT, SharedLoad::deploy)?;
-    cluster.wait("the gateway to deploy", RESTART_TIMEOUT, SharedLoad::deploy_gateway)?;
-    cluster.wait("the message and timer workloads to deploy", RESTART_TIMEOUT, DurableCallLoad::deploy)?;
-    cluster.wait("the feed workload to deploy", RESTART_TIMEOUT, LiveLoad::deploy)
+/// Deploys the workloads of the loads.
+pub(super) fn deploy(cluster: &Cluster) -> Result<()> {
+    SharedLoad::deploy(cluster)?;
+    SharedLoad::deploy_gateway(cluster)?;
+    DurableCallLoad::deploy(cluster)?;
+    LiveLoad::deploy(cluster)
 }
 
 /// Deploys the deadline probes and routes all peer traffic through relays.
 pub(super) fn prepare_delay(cluster: &mut Cluster) -> Result<Links> {
-    // Start limits (rule 44) depend on the format level.
-    wait_for_format_level(cluster)?;
-    cluster.wait("the deadline probes to deploy", RESTART_TIMEOUT, delay::deploy)?;
+    delay::deploy(cluster)?;
     Links::install(cluster)
 }
 
 /// Disables quarantine, which repeated faults would trigger, and the cooldown after a weigher moves a shard.
 pub(super) fn disable_flap_protection(cluster: &Cluster) -> Result<()> {
-    // The change is rejected until the leader raises the format level, a few seconds after startup.
-    cluster.wait("the quarantine to end", RESTART_TIMEOUT, |cluster| {
-        cluster.cli(&["settings", "set", "flap_limit=0", "cool_down=0s"]).map(drop)
-    })
+    cluster.cli(&["settings", "set", "flap_limit=0", "cool_down=0s"]).map(drop)
 }
 
 impl FaultRun<'_> {
@@ -117,12 +107,10 @@ impl FaultRun<'_> {
         let counter_load = CounterLoad::new(WORKLOAD, nodes, self.clients, &format!("{name}-own"));
         let clients = self.clients;
         let nodes = cluster.urls();
-        // An older build may not support messages, timers or feeds.
         let durable_load = DurableCallLoad { nodes, clients: STORED_CLIENTS, name: format!("{name}-stored") };
-        let durable_load = Some(durable_load).filter(|_| !self.with_upgrade);
-        let live = (!self.with_upgrade).then(|| LiveLoad::new(cluster, &name, self.seed)).transpose()?;
+        let live = LiveLoad::new(cluster, &name, self.seed)?;
         let shared_load = SharedLoad {
-            with_gateway: !self.with_upgrade,
+            with_gateway: true,
             healthy: steady,
             faulty,
             clients,
@@ -152,7 +140,7 @@ impl FaultRun<'_> {
                         } else {
                             details = self.kind.inject(cluster, &victims, self.seed)?;
                         }
-                        live.iter().for_each(LiveLoad::mark_healed);
+                        live.mark_healed();
                         thread::sleep(AFTER);
                         if let Some(victim) = victims.first().filter(|_| self.with_operator) {
                             details += &members::change(cluster, *victim, self.seed)?;
@@ -168,17 +156,13 @@ impl FaultRun<'_> {
                     };
                     wait_until_healthy(cluster)?;
                     if self.with_upgrade {
-                        wait_for_format_level(cluster)?;
+                        wait_for_readable_level(cluster)?;
                     }
                     Ok(admin_stats)
                 })
             })
         };
-        let load = || match durable_load {
-            Some(durable_load) => durable_load.run_during(load),
-            None => load().map(|results| (results, DurableCallStats::default())),
-        };
-        let results = with_feed_load(live.as_ref(), load);
+        let results = live.run_during(|| durable_load.run_during(load));
         let ((((admin_stats, record), counters), durable_results), feed_stats) =
             results.with_context(|| details.clone())?;
         let summary = record.stats();
@@ -196,17 +180,6 @@ impl FaultRun<'_> {
     }
 }
 
-/// Runs the feed load, if there is one, while `action` runs.
-fn with_feed_load<T>(
-    live: Option<&LiveLoad>,
-    action: impl FnOnce() -> Result<T>,
-) -> Result<(T, Option<LiveStats>)> {
-    match live {
-        Some(live) => live.run_during(action).map(|(result, feed_stats)| (result, Some(feed_stats))),
-        None => Ok((action()?, None)),
-    }
-}
-
 /// Restarts these nodes on the current build, one at a time.
 fn upgrade(cluster: &mut Cluster, nodes: impl Iterator<Item = usize>) -> Result<()> {
     for node in nodes {
@@ -218,9 +191,9 @@ fn upgrade(cluster: &mut Cluster, nodes: impl Iterator<Item = usize>) -> Result<
     Ok(())
 }
 
-/// Waits until the cluster writes the formats of this build.
-fn wait_for_format_level(cluster: &Cluster) -> Result<()> {
-    cluster.wait("the format level of this build", RESTART_TIMEOUT, |cluster| {
+/// Waits until the cluster writes the newest formats that its nodes read.
+pub(super) fn wait_for_readable_level(cluster: &Cluster) -> Result<()> {
+    cluster.wait("the newest format level", RESTART_TIMEOUT, |cluster| {
         let status: Value =
             cluster.admin(cluster.first_running()?, "GET", "/v1/status").send()?.ensure_ok()?.json()?;
         let formats = &status["formats"];
@@ -254,12 +227,12 @@ impl RunResults {
             self.summary;
         let DurableCallStats { payments, lines, runs } = self.durable_calls;
         let admin_stats = self.admin_stats.map(|stats| stats.to_string()).unwrap_or_default();
-        let feed_stats = self.feed_stats.map(|feed_stats| format!("{feed_stats}; ")).unwrap_or_default();
+        let feed_stats = self.feed_stats;
         let delay = self.delay.as_ref().map(|evidence| evidence.summary().to_string()).unwrap_or_default();
         format!(
             "own {} calls, {} of them writes; shared {operations} operations, {writes} of them writes, \
              {gateway_writes} through the gateway, on {keys} keys, {pending} pending, {} replayed; \
-             {} messages and {runs} runs of timers, each once; {feed_stats}gap {gap:.3?}, slowest {:.3?}; {delay}{} {admin_stats}",
+             {} messages and {runs} runs of timers, each once; {feed_stats}; gap {gap:.3?}, slowest {:.3?}; {delay}{} {admin_stats}",
             self.counters.calls,
             self.counters.writes,
             self.record.replayed,

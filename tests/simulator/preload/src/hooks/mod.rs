@@ -39,7 +39,6 @@ mod statistics;
 mod streams;
 mod threads;
 
-pub(crate) use clocks::redirect_vdso;
 pub use descriptors::log;
 pub(crate) use machine::assign_machine;
 pub(crate) use processes::SLOT_VARIABLE;
