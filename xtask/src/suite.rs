@@ -1,5 +1,8 @@
 //! Runs test suites, and summarises their results.
 
+pub mod inputs;
+pub mod passed;
+
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
@@ -37,12 +40,12 @@ impl<'a> Suite<'a> {
     }
 
     /// Returns a suite that may run at the same time as adjacent concurrent suites.
-    pub(crate) fn concurrent(name: &str, run: impl Fn() -> Result<Skips> + Sync + 'a) -> Self {
+    pub fn concurrent(name: impl Into<String>, run: impl Fn() -> Result<Skips> + Sync + 'a) -> Self {
         Suite { is_concurrent: true, ..Suite::new(name, run) }
     }
 
     fn execute(&self) -> SuiteResult {
-        eprintln!("==> suite {}", self.name);
+        eprintln!("==> {}", self.name);
         let started = Instant::now();
         let outcome = match (self.run)() {
             Ok(skips) if skips.is_empty() => Outcome::Passed,
@@ -134,7 +137,7 @@ impl Report {
     pub fn ensure_no_failure(&self) -> Result<()> {
         let failures = self.0.iter().filter(|result| matches!(result.outcome, Outcome::Failed(_)));
         let names: Vec<&str> = failures.map(|result| result.name.as_str()).collect();
-        ensure!(names.is_empty(), "failed suites: {}", names.join(", "));
+        ensure!(names.is_empty(), "failed: {}", names.join(", "));
         Ok(())
     }
 
@@ -165,7 +168,7 @@ mod tests {
             Suite::concurrent("third", || Ok(Skips::new())),
         ];
         let report = Report(run_all(&suites, |_| Ok(())));
-        assert_eq!(report.ensure_no_failure().unwrap_err().to_string(), "failed suites: first");
+        assert_eq!(report.ensure_no_failure().unwrap_err().to_string(), "failed: first");
         assert!(report.has_skips());
         let summary = report.to_string();
         assert_eq!(summary.matches("passed").count(), 1, "{summary}");
@@ -183,6 +186,6 @@ mod tests {
     fn stops_when_a_result_is_rejected() {
         let suites = ["first", "second"].map(|name| Suite::new(name, || Ok(Skips::new())));
         let report = Report(run_all(&suites, |_| bail!("the sources changed")));
-        assert_eq!(report.ensure_no_failure().unwrap_err().to_string(), "failed suites: first");
+        assert_eq!(report.ensure_no_failure().unwrap_err().to_string(), "failed: first");
     }
 }

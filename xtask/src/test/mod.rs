@@ -1,21 +1,26 @@
 //! `cargo xtask test`: builds the guests and the binary, and runs the test suites of a tier.
 
 mod client_packages;
+pub mod filters;
 mod guarantees;
 mod languages;
+pub mod manual;
+mod names;
 pub mod nextest;
 pub mod package_checks;
+mod preparation;
+
+use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use clap::Args;
-use shardloom_harness::artefacts;
 
 use self::nextest::Nextest;
-use crate::suite::{self, Report, Suite, Tier};
-use crate::wasm_target::Toolchain;
-use crate::{
-    c_guest, conformance, go_guest, guests, parallel, python_guest, step, system_packages, wasm_target,
-};
+use crate::suite::passed::PassedSuites;
+use crate::suite::{self, Skips, Suite, SuiteResult, Tier};
+use crate::{c_guest, conformance, go_guest, python_guest, wasm_target};
+
+pub use self::preparation::prepare;
 
 pub(crate) use self::languages::{SDK_MANIFESTS, SDK_TARGET};
 
@@ -26,6 +31,7 @@ pub(crate) struct Test {
     #[arg(long, group = "tier")]
     quick: bool,
     /// Also test each guarantee under faults, and the JavaScript and Python SDKs. A skip fails the run.
+    /// The release check accepts the suites that pass.
     #[arg(long, group = "tier", conflicts_with_all = ["package", "arguments"])]
     ci: bool,
     /// Run every test.
@@ -48,18 +54,27 @@ pub(crate) struct Test {
 impl Test {
     pub(crate) fn run(self) -> Result<()> {
         let tier = self.tier();
-        let toolchain = wasm_target::ensure()?;
+        let started = Instant::now();
         let mut suites = vec![Suite::new("rust", || self.nextest(tier).run())];
         if !self.selects_rust_tests() {
-            suites.extend(other_suites(tier, &toolchain));
+            suites.extend(other_suites(tier));
         }
         let suites = suite::select(suites, &self.suite)?;
-        prepare(tier, &toolchain, self.install_packages)?;
-        if self.all {
-            package_checks::fetch();
+        let passed = self.ci.then(PassedSuites::open_shared).transpose()?;
+        let record = |result: &SuiteResult| {
+            if let Some(Err(error)) = passed.as_ref().map(|passed| passed.save(result)) {
+                eprintln!("the result of {} is not recorded: {error:#}", result.name);
+            }
+            Ok(())
+        };
+        let mut report = prepare(tier, self.install_packages);
+        if report.ensure_no_failure().is_ok() {
+            if self.all {
+                report.0.extend(suite::run_all(&[fetch_package_tools()], |_| Ok(())));
+            }
+            report.0.extend(suite::run_all(&suites, record));
         }
-        let report = Report(suite::run_all(&suites, |_| Ok(())));
-        print!("{report}");
+        println!("{report}{:<10} {:>5} s", "total", started.elapsed().as_secs());
         report.ensure_no_failure()?;
         ensure!(tier != Tier::Ci || !report.has_skips(), "with --ci, no test may be skipped");
         Ok(())
@@ -88,45 +103,32 @@ impl Test {
     }
 }
 
-/// Builds and fetches everything that the tests of a tier need.
-pub fn prepare(tier: Tier, toolchain: &Toolchain, install_packages: bool) -> Result<()> {
-    if install_packages {
-        system_packages::install(tier)?;
-    }
-    // Downloads and the guests' builds often leave a core idle.
-    parallel::join(
-        // Report a failure immediately, because `join` waits for the much longer workspace build.
-        || prepare_guests(tier, toolchain).inspect_err(|error| eprintln!("xtask: {error:#}")),
-        || step::cargo(["test", "--locked", "--workspace", "--no-run"]).run(),
-    )?;
-    artefacts::use_binary(artefacts::profile_directory()?.join("shardloom"));
-    Ok(())
-}
-
-/// Builds the guests, and installs the client packages and language toolchains that the tests need.
-fn prepare_guests(tier: Tier, toolchain: &Toolchain) -> Result<()> {
-    guests::build_for(tier, toolchain)?;
-    if tier >= Tier::Ci {
-        client_packages::install()?;
-    }
-    if tier == Tier::All {
-        go_guest::fetch()?;
-    }
-    Ok(())
+fn fetch_package_tools() -> Suite<'static> {
+    Suite::new("step: package tools", || {
+        package_checks::fetch();
+        Ok(Skips::new())
+    })
 }
 
 /// Returns the suites of a tier that nextest does not run. Of the concurrent ones, the longest come first.
-pub fn other_suites(tier: Tier, toolchain: &Toolchain) -> Vec<Suite<'_>> {
+///
+/// A suite has the same tests in every tier, so that the release check can accept CI's result.
+pub fn other_suites(tier: Tier) -> Vec<Suite<'static>> {
     let suites = [
-        (Tier::Ci, Suite::concurrent("javascript-sdk", move || languages::javascript_sdk(tier))),
-        (Tier::Ci, Suite::concurrent("python-sdk", move || python_guest::test(tier))),
-        (Tier::All, Suite::concurrent("conformance", || conformance::build_and_test(toolchain))),
+        (Tier::Ci, Suite::concurrent("javascript-sdk", || languages::javascript_sdk(Tier::Ci))),
+        (Tier::Ci, Suite::concurrent("python-sdk", || python_guest::test(Tier::Ci))),
+        (Tier::All, Suite::concurrent("javascript-sdk-slow", || languages::javascript_sdk(Tier::All))),
+        (Tier::All, Suite::concurrent("python-sdk-slow", || python_guest::test(Tier::All))),
+        (
+            Tier::All,
+            Suite::concurrent("conformance", || conformance::build_and_test(&wasm_target::ensure()?)),
+        ),
         (Tier::All, Suite::concurrent("go-sdk", go_guest::test)),
         (Tier::All, Suite::concurrent("rust-sdk", languages::rust_sdk)),
         (Tier::All, Suite::concurrent("examples", languages::examples)),
         (Tier::All, Suite::concurrent("c-sdk", c_guest::test)),
         (Tier::Ci, Suite::concurrent("clients", languages::clients)),
-        (Tier::Default, Suite::concurrent("rust-docs", languages::rust_docs)),
+        (Tier::Ci, Suite::concurrent("rust-docs", languages::rust_docs)),
         (Tier::Ci, Suite::concurrent("dashboard-types", languages::dashboard_types)),
         // A browser and three nodes fill two cores.
         (Tier::All, Suite::new("dashboard", languages::dashboard)),

@@ -90,6 +90,40 @@ impl FaultKind {
         self.fault().is_none_or(|fault| fault.is_supported())
     }
 
+    /// Returns whether the simulator injects this fault too. `docs/design/faults.md` has its names for them.
+    pub(crate) fn is_simulated(self) -> bool {
+        match self {
+            FaultKind::KillOwner
+            | FaultKind::KillLeader
+            | FaultKind::KillBoth
+            | FaultKind::KillAll
+            | FaultKind::HaltOwner
+            | FaultKind::HaltLeader
+            | FaultKind::Terminate
+            | FaultKind::CutOff
+            | FaultKind::CutOffLeader
+            | FaultKind::TwoApart
+            | FaultKind::Loss
+            | FaultKind::Delay
+            | FaultKind::FailedSync
+            | FaultKind::ClockSteps
+            | FaultKind::BitInLog
+            | FaultKind::BitInState => true,
+            FaultKind::FullDisk
+            | FaultKind::PowerCut
+            | FaultKind::TornTail
+            | FaultKind::CutShort
+            | FaultKind::Garbage
+            | FaultKind::NoState
+            | FaultKind::OnlyIdentity
+            | FaultKind::Mute
+            | FaultKind::Deaf
+            | FaultKind::TwoSites
+            | FaultKind::Bank
+            | FaultKind::Classes => false,
+        }
+    }
+
     /// Returns whether calls through unaffected nodes may fail, which is only allowed if no majority remains.
     pub(super) fn may_fail(self) -> bool {
         matches!(self, FaultKind::KillBoth | FaultKind::KillAll | FaultKind::PowerCut | FaultKind::TwoSites)

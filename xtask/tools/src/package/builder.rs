@@ -53,14 +53,6 @@ impl BinaryBuilder {
         Self::new(Architecture::native()?)
     }
 
-    /// Builds a dynamically linked binary, and returns its path. It shares all libraries' compilation with
-    /// [`Self::build_plain`] and `cargo build --release`.
-    pub(crate) fn build_dynamic(&self) -> Result<PathBuf> {
-        let target = self.foreign_target()?;
-        self.rustc(target, &[]).run()?;
-        Ok(self.binary(target))
-    }
-
     /// Builds a binary without a profile, and returns its path.
     pub(crate) fn build_plain(&self) -> Result<PathBuf> {
         let target = self.foreign_target()?;
@@ -70,7 +62,7 @@ impl BinaryBuilder {
 
     /// Builds an instrumented binary, trains it, and returns the path of its profile. The binary must be able
     /// to run on this machine.
-    pub(crate) fn train(&self) -> Result<PathBuf> {
+    pub(super) fn train(&self) -> Result<PathBuf> {
         let merger = self.find_profdata()?;
         let counts = self.training_directory();
         // With an explicit target, the flags of a profile do not apply to build scripts.
@@ -87,9 +79,8 @@ impl BinaryBuilder {
         Ok(profile)
     }
 
-    /// Builds a binary with a profile from [`Self::train`], and returns its path. An interrupted build
-    /// continues if it is repeated with the same profile.
-    pub(crate) fn build_with_profile(&self, profile: &Path) -> Result<PathBuf> {
+    /// Builds a binary with a profile from [`Self::train`], and returns its path.
+    pub(super) fn build_with_profile(&self, profile: &Path) -> Result<PathBuf> {
         let profile = name_by_digest(profile, &self.training_directory())?;
         let target = Some(self.target.as_str());
         self.cargo(target, Some(("use", &profile)))?.run()?;
@@ -97,7 +88,7 @@ impl BinaryBuilder {
     }
 
     /// Returns the path of `llvm-profdata`, which must come from the compiler's own LLVM.
-    pub(crate) fn find_profdata(&self) -> Result<PathBuf> {
+    fn find_profdata(&self) -> Result<PathBuf> {
         let merger = target_libdir(&self.target)?.with_file_name("bin/llvm-profdata");
         ensure!(
             merger.exists() || succeeds(Command::new("rustup").args(["component", "add", "llvm-tools"])),

@@ -1,39 +1,34 @@
 //! `cargo xtask release-check`: runs everything that a release must pass.
 
 mod binaries;
-mod progress;
 
 use std::ffi::OsStr;
+use std::fs::{self, File};
 use std::path::PathBuf;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use shardloom_harness::artefacts;
+use xtask::suite::passed::PassedSuites;
 use xtask::suite::{self, Outcome, Report, Skips, Suite, SuiteResult, Tier};
+use xtask::test::filters::{self, AUTOBAHN, H2SPEC, MANUAL, PACKAGES, PROXIES, UPGRADE};
 use xtask::test::nextest::Nextest;
-use xtask::wasm_target::{Toolchain, repository};
-use xtask::{step, test, wasm_target};
+use xtask::wasm_target::repository;
+use xtask::{step, test};
 
 use self::binaries::Binaries;
-use self::progress::Progress;
 use crate::faults::FaultKind;
 
-/// The number of suites into which the Rust tests are split, so that an interruption costs only minutes.
+/// The Rust tests that CI omits are split into this many suites, so that an interruption costs only minutes.
 const RUST_PARTITIONS: usize = 4;
 /// The seeds of the simulator are split for the same reason.
 const SIMULATOR_SWEEPS: u32 = 2;
 const SEEDS_PER_SWEEP: u32 = 250;
 
-// The nextest filters of the tests that run against a release build.
-const H2SPEC_TEST: &str = "test(=http2_suite::passes_h2spec)";
-const AUTOBAHN_TEST: &str = "test(=websocket_suite::passes_autobahn)";
-const PACKAGE_TESTS: &str = "binary_id(xtask-tools::it)";
-const UPGRADE_TESTS: &str = "test(=upgrades::stored_state::survives_rolling_upgrade) | test(=upgrades::mixed_builds_deliver_exactly_once)";
-
-/// Run every test, every kind of fault, an upgrade from the previous release, h2spec, Autobahn and the
-/// package tests.
+/// Run every test, the simulator, faults on real processes, an upgrade from the previous release, h2spec,
+/// Autobahn and the package tests.
 ///
-/// If the sources are unchanged, a repeated run continues with the suites that have not passed.
+/// A suite is not repeated if it has passed with the same input files, here or in `cargo xtask test --ci`.
 #[derive(Args)]
 pub(crate) struct ReleaseCheck {
     /// Allow these tools to be missing. A tool that is present still runs.
@@ -42,15 +37,18 @@ pub(crate) struct ReleaseCheck {
     /// Install missing Debian packages, without starting their services. Requires root.
     #[arg(long)]
     install_packages: bool,
-    /// A binary of the previous release [default: built from its commit]
+    /// A binary of the previous release [default: built from its commit, and cached]
     #[arg(long, value_name = "FILE")]
     previous_binary: Option<PathBuf>,
     /// Run only this suite, as named in the summary; may be repeated.
     #[arg(long, value_name = "NAME")]
     suite: Vec<String>,
-    /// Discard the results of earlier runs.
+    /// Discard the earlier results of the selected suites.
     #[arg(long)]
     restart: bool,
+    /// Print which suites would run, and exit.
+    #[arg(long, conflicts_with = "restart")]
+    dry_run: bool,
 }
 
 /// A tool that some machines cannot install. Its name is also the name of its suite.
@@ -58,8 +56,6 @@ pub(crate) struct ReleaseCheck {
 enum OptionalTool {
     H2spec,
     Autobahn,
-    /// llvm-profdata, for the profile-guided build of the packages.
-    Training,
 }
 
 impl ReleaseCheck {
@@ -67,30 +63,29 @@ impl ReleaseCheck {
         if let Some(path) = &self.previous_binary {
             binaries::check_previous(path)?;
         }
-        let toolchain = wasm_target::ensure()?;
-        let progress = Progress::open(repository(), &repository().join("target/release-check"))?;
-        let binaries = Binaries { progress: &progress, previous: self.previous_binary.as_deref() };
-        let mut suites = suite::select(suites(&toolchain, &binaries), &self.suite)?;
+        let passed = PassedSuites::open_shared()?;
+        let binaries = Binaries { passed: &passed, previous: self.previous_binary.as_deref() };
+        let suites = suite::select(suites(&binaries), &self.suite)?;
+        if self.dry_run {
+            print_selection(suites, &passed);
+            return Ok(());
+        }
+        let _lock = lock_checkout()?;
         if self.restart {
-            progress.clear()?;
+            suites.iter().try_for_each(|suite| passed.discard(&suite.name))?;
         }
-        let mut results: Vec<SuiteResult> =
-            suites.iter().filter_map(|suite| progress.load(&suite.name)).collect();
-        if !results.is_empty() {
-            eprintln!(
-                "resuming: {} of {} suites have passed with these sources",
-                results.len(),
-                suites.len()
-            );
-            suites.retain(|suite| results.iter().all(|result| result.name != suite.name));
+        let (mut results, pending) = split_by_result(suites, &passed);
+        eprintln!("{} suites have passed with these inputs, and {} will run", results.len(), pending.len());
+        if !pending.is_empty() {
+            test::prepare(Tier::All, self.install_packages).ensure_no_failure()?;
         }
-        test::prepare(Tier::All, &toolchain, self.install_packages)?;
-        results.extend(suite::run_all(&suites, |result| progress.save(result)));
+        results.extend(suite::run_all(&pending, |result| passed.save(result)));
 
         let report = excuse(results, &self.excuse);
         print!("{report}");
         report.ensure_no_failure()?;
         ensure!(!report.has_skips(), "tests were skipped: see --install-packages and --excuse");
+        passed.ensure_unchanged(&Vec::from_iter(report.0.iter().map(|result| result.name.as_str())))?;
         if self.suite.is_empty() {
             println!("the release check passed");
         } else {
@@ -100,45 +95,83 @@ impl ReleaseCheck {
     }
 }
 
-fn suites<'a>(toolchain: &'a Toolchain, binaries: &'a Binaries) -> Vec<Suite<'a>> {
-    let mut suites = vec![Suite::new("check", || xtask::check::all().map(|()| Skips::new()))];
-    for number in 1..=RUST_PARTITIONS {
-        suites.push(Suite::new(format!("rust-{number}"), move || {
-            let tests = nextest(&format!("not ({H2SPEC_TEST} | {AUTOBAHN_TEST} | {PACKAGE_TESTS})"));
-            tests.args([format!("--partition=hash:{number}/{RUST_PARTITIONS}")]).run()
-        }));
+fn work_directory() -> PathBuf {
+    repository().join("target/release-check")
+}
+
+fn lock_checkout() -> Result<File> {
+    fs::create_dir_all(work_directory())?;
+    let lock = File::create(work_directory().join("lock"))?;
+    lock.try_lock().context("another release check is running in this checkout")?;
+    Ok(lock)
+}
+
+/// Returns the results of the suites that have passed, and the other suites.
+fn split_by_result<'a>(suites: Vec<Suite<'a>>, passed: &PassedSuites) -> (Vec<SuiteResult>, Vec<Suite<'a>>) {
+    let (mut results, mut pending) = (Vec::new(), Vec::new());
+    for suite in suites {
+        match passed.load(&suite.name) {
+            Some(result) => results.push(result),
+            None => pending.push(suite),
+        }
     }
-    suites.extend(test::other_suites(Tier::All, toolchain));
-    let on_release = |filter| anyhow::Ok(nextest(filter).env("SHARDLOOM_BIN", binaries.dynamic()?));
+    (results, pending)
+}
+
+fn print_selection(suites: Vec<Suite>, passed: &PassedSuites) {
+    let (results, pending) = split_by_result(suites, passed);
+    for (status, name) in (results.iter().map(|result| ("passed", &result.name)))
+        .chain(pending.iter().map(|suite| ("would run", &suite.name)))
+    {
+        println!("{status:<10} {}  {name}", passed.key(name));
+    }
+}
+
+fn suites<'a>(binaries: &'a Binaries) -> Vec<Suite<'a>> {
+    let mut suites = vec![
+        Suite::new("check", || xtask::check::all().map(|()| Skips::new())),
+        Suite::new("manual", test::manual::run),
+        Suite::new("manual-proxies", || Nextest::filtered(PROXIES).run()),
+        // CI's suite of this name includes these tests.
+        Suite::new("rust", || Nextest::filtered(&format!("({}) - ({MANUAL})", filters::ci())).run()),
+    ];
+    for number in 1..=RUST_PARTITIONS {
+        suites.push(Suite::new(format!("rust-{number}"), move || rust_partition(number)));
+    }
+    suites.extend(test::other_suites(Tier::All));
+    let on_release = |filter| anyhow::Ok(Nextest::filtered(filter).env("SHARDLOOM_BIN", binaries.current()?));
     suites.extend([
         Suite::new("upgrade", move || {
-            on_release(UPGRADE_TESTS)?.env("SHARDLOOM_RELEASED_BIN", binaries.previous()?).run()
+            on_release(UPGRADE)?.env("SHARDLOOM_RELEASED_BIN", binaries.previous()?).run()
         }),
-        Suite::new(name(OptionalTool::H2spec), move || on_release(H2SPEC_TEST)?.run()),
-        Suite::new(name(OptionalTool::Autobahn), move || on_release(AUTOBAHN_TEST)?.run()),
-        Suite::new(name(OptionalTool::Training), || binaries.train()),
+        Suite::new(name(OptionalTool::H2spec), move || on_release(H2SPEC)?.run()),
+        Suite::new(name(OptionalTool::Autobahn), move || on_release(AUTOBAHN)?.run()),
         Suite::new("packages", || packages(binaries)),
     ]);
     for number in 0..SIMULATOR_SWEEPS {
         suites.push(Suite::new(format!("simulator-{}", number + 1), move || sweep(number * SEEDS_PER_SWEEP)));
     }
-    for &kind in FaultKind::value_variants() {
-        suites.push(Suite::new(format!("fault-{}", name(kind)), move || fault(kind, binaries)));
+    for &kind in FaultKind::value_variants().iter().filter(|kind| !kind.is_simulated()) {
+        suites.push(Suite::concurrent(format!("fault-{}", name(kind)), move || fault(kind, binaries)));
     }
     suites
 }
 
-fn nextest(filter: &str) -> Nextest {
-    Nextest::new(Tier::All).args(["--filterset", filter])
+/// Runs a part of the Rust tests that no other suite has.
+fn rust_partition(number: usize) -> Result<Skips> {
+    let others = [&filters::ci(), MANUAL, PROXIES, H2SPEC, AUTOBAHN, PACKAGES].join(" | ");
+    let tests = Nextest::filtered(&format!("not ({others})"));
+    tests.args([format!("--partition=hash:{number}/{RUST_PARTITIONS}")]).run()
 }
 
-/// Builds the packages into `target/packages`, and runs the package tests with their binary.
+/// Builds and tests the packages. They are not for publication, because their binary is not trained.
 fn packages(binaries: &Binaries) -> Result<Skips> {
-    let binary = binaries.packaged()?;
-    let arguments = [OsStr::new("package"), OsStr::new("--binary"), binary.as_os_str()];
+    let (binary, out) = (binaries.current()?, work_directory().join("packages"));
+    let arguments =
+        [OsStr::new("package"), "--binary".as_ref(), binary.as_ref(), "--out".as_ref(), out.as_ref()];
     step::program(std::env::current_exe()?, arguments).run()?;
     test::package_checks::fetch();
-    nextest(PACKAGE_TESTS).env("SHARDLOOM_BIN", binary).run()
+    Nextest::filtered(PACKAGES).env("SHARDLOOM_BIN", binary).run()
 }
 
 /// Uses the test build, because a release build has fewer assertions.
@@ -154,7 +187,7 @@ fn fault(kind: FaultKind, binaries: &Binaries) -> Result<Skips> {
     }
     let arguments = ["faults", "--kind", &name(kind), "--runs", "1", "--faults", "10"];
     step::program(std::env::current_exe()?, arguments)
-        .env("SHARDLOOM_BIN", binaries.dynamic()?)
+        .env("SHARDLOOM_BIN", binaries.current()?)
         .env("SHARDLOOM_GUESTS", repository().join("target/guests"))
         .run()?;
     Ok(Skips::new())
@@ -178,7 +211,74 @@ fn excuse(mut results: Vec<SuiteResult>, tools: &[OptionalTool]) -> Report {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
+    use xtask::suite::inputs::{RULES, matches};
+    use xtask::wasm_target::output;
+
     use super::*;
+
+    /// Returns the names of all suites, and of those that run if `path` changes after a passed check.
+    fn select_after_edit(path: &str) -> (Vec<String>, Vec<String>) {
+        let (checkout, records) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+        let init =
+            "git init && git -c user.name=test -c user.email= commit --no-gpg-sign --allow-empty -m first";
+        output(Command::new("sh").current_dir(&checkout).args(["-c", init])).unwrap();
+        let file = checkout.path().join(path);
+        fs::create_dir_all(file.parent().unwrap()).unwrap();
+        fs::write(&file, "before").unwrap();
+        let open = || PassedSuites::open(checkout.path(), records.path()).unwrap();
+        let pending = |passed: &PassedSuites| {
+            let binaries = Binaries { passed, previous: None };
+            let (_, pending) = split_by_result(suites(&binaries), passed);
+            Vec::from_iter(pending.into_iter().map(|suite| suite.name))
+        };
+
+        let passed = open();
+        let all = pending(&passed);
+        for name in &all {
+            passed.save(&SuiteResult { name: name.clone(), seconds: 1, outcome: Outcome::Passed }).unwrap();
+        }
+        assert!(pending(&open()).is_empty());
+        fs::write(&file, "after").unwrap();
+        (all, pending(&open()))
+    }
+
+    #[test]
+    fn edit_of_a_page_reruns_only_the_manual() {
+        assert_eq!(select_after_edit("docs/guides/sql.md").1, ["manual"]);
+        assert_eq!(select_after_edit("README.md").1, ["manual"]);
+        assert_eq!(select_after_edit("docs/operations/proxies.md").1, ["manual", "manual-proxies"]);
+    }
+
+    #[test]
+    fn edit_of_the_runtime_or_an_embedded_page_reruns_everything() {
+        for path in ["runtime/node/src/lib.rs", "sdk/rust/README.md"] {
+            let (all, pending) = select_after_edit(path);
+            assert_eq!(pending, all, "{path}");
+        }
+    }
+
+    #[test]
+    fn input_rules_name_existing_paths_and_suites() {
+        let (all, _) = select_after_edit("Cargo.toml");
+        for rule in RULES {
+            for pattern in rule.suites {
+                assert!(all.iter().any(|suite| matches(pattern, suite)), "no suite matches {pattern}");
+            }
+            for pattern in rule.paths {
+                assert!(
+                    repository().join(pattern.trim_end_matches('*')).exists(),
+                    "{pattern} does not exist"
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn runs_no_fault_that_the_static_binary_would_ignore() {
+        assert!(FaultKind::FailedSync.is_simulated() && FaultKind::ClockSteps.is_simulated());
+    }
 
     #[test]
     fn excuse_covers_only_skips_of_its_tool() {
