@@ -82,48 +82,55 @@ fn start_chain(cluster: &Cluster, receivers: &mut Vec<String>) -> Result<ChainOw
 
 #[test]
 fn exactly_once_and_ordered_despite_crashes() {
-    for scope in ["object", "shard"] {
-        with_cluster(options(), |cluster| {
-            wait_for_latest_format_level(cluster)?;
-            cluster.deploy("posted", "w", &["--state-scope", scope])?;
-            let mut expected = vec![0; ACCOUNTS];
-            let mut receivers = Vec::new();
-            // The same node may crash repeatedly, and must not be quarantined for it.
-            cluster.cli(&["settings", "set", "flap_limit=0"])?;
-            for round in 0..3 {
-                pay(cluster, round * PAYMENTS, &mut expected)?;
-                let owners = start_chain(cluster, &mut receivers)?;
-                let victim = if round % 2 == 0 { owners.sender } else { owners.receiver };
-                cluster.kill(victim)?;
-                pay(cluster, round * PAYMENTS + 11, &mut expected)?;
-                cluster.wait_until_served(WAIT_TIMEOUT)?;
-                cluster.restart(victim)?;
-                cluster.wait_for_members(cluster.size(), WAIT_TIMEOUT)?;
-                cluster.wait_until_served(WAIT_TIMEOUT)?;
-            }
-            pay(cluster, 5, &mut expected)?;
-            start_chain(cluster, &mut receivers)?;
-            for victim in 0..cluster.size() {
-                cluster.kill(victim)?;
-            }
-            for victim in 0..cluster.size() {
-                cluster.restart(victim)?;
-            }
+    check_crashes("object");
+}
+
+#[test]
+fn exactly_once_and_ordered_despite_crashes_in_shard_scope() {
+    check_crashes("shard");
+}
+
+fn check_crashes(scope: &str) {
+    with_cluster(options(), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        cluster.deploy("posted", "w", &["--state-scope", scope])?;
+        let mut expected = vec![0; ACCOUNTS];
+        let mut receivers = Vec::new();
+        // The same node may crash repeatedly, and must not be quarantined for it.
+        cluster.cli(&["settings", "set", "flap_limit=0"])?;
+        for round in 0..3 {
+            pay(cluster, round * PAYMENTS, &mut expected)?;
+            let owners = start_chain(cluster, &mut receivers)?;
+            let victim = if round % 2 == 0 { owners.sender } else { owners.receiver };
+            cluster.kill(victim)?;
+            pay(cluster, round * PAYMENTS + 11, &mut expected)?;
             cluster.wait_until_served(WAIT_TIMEOUT)?;
-            wait_for_balances(cluster, &expected)?;
-            let lines: String = (1..=CHAIN).map(|line| format!("{line}\n")).collect();
-            for receiver in &receivers {
-                // The listing is not a snapshot, so it can miss messages that move between shards.
-                let notes = cluster.wait("the end of a chain", WAIT_TIMEOUT, |cluster| {
-                    let notes = call_text(cluster, receiver, "notes", "")?;
-                    ensure!(notes.len() >= lines.len(), "{receiver}: {notes}");
-                    Ok(notes)
-                })?;
-                ensure!(notes == lines, "{receiver}: {notes}");
-            }
-            Ok(())
-        });
-    }
+            cluster.restart(victim)?;
+            cluster.wait_for_members(cluster.size(), WAIT_TIMEOUT)?;
+            cluster.wait_until_served(WAIT_TIMEOUT)?;
+        }
+        pay(cluster, 5, &mut expected)?;
+        start_chain(cluster, &mut receivers)?;
+        for victim in 0..cluster.size() {
+            cluster.kill(victim)?;
+        }
+        for victim in 0..cluster.size() {
+            cluster.restart(victim)?;
+        }
+        cluster.wait_until_served(WAIT_TIMEOUT)?;
+        wait_for_balances(cluster, &expected)?;
+        let lines: String = (1..=CHAIN).map(|line| format!("{line}\n")).collect();
+        for receiver in &receivers {
+            // The listing is not a snapshot, so it can miss messages that move between shards.
+            let notes = cluster.wait("the end of a chain", WAIT_TIMEOUT, |cluster| {
+                let notes = call_text(cluster, receiver, "notes", "")?;
+                ensure!(notes.len() >= lines.len(), "{receiver}: {notes}");
+                Ok(notes)
+            })?;
+            ensure!(notes == lines, "{receiver}: {notes}");
+        }
+        Ok(())
+    });
 }
 
 #[test]

@@ -67,52 +67,59 @@ fn check_chain(cluster: &Cluster, chain: usize) -> Result<()> {
 
 #[test]
 fn timers_fire_once_despite_crashes() {
-    for scope in ["object", "shard"] {
-        with_cluster(options(), |cluster| {
-            wait_for_latest_format_level(cluster)?;
-            cluster.deploy("timed", "w", &["--state-scope", scope])?;
-            // The same node may crash repeatedly, and must not be quarantined for it.
-            cluster.cli(&["settings", "set", "flap_limit=0"])?;
-            // In shard scope, the keys of a shard would share one counter.
-            let chains = if scope == "object" { CHAINS } else { 1 };
-            for number in 0..chains {
-                call(cluster, &key(number), "set", &format!("again +100 again 200 {COUNTDOWN}"))?;
-            }
-            for waits_for_failover in [true, false, true] {
-                wait_for_runs(cluster, chains)?;
-                let victim = cluster.owner_of(&cluster.call(0, "w", &key(0), "get", b"")?.ensure_ok()?)?;
-                cluster.kill(victim)?;
-                if waits_for_failover {
-                    cluster.wait_until_served(WAIT_TIMEOUT)?;
-                    wait_for_runs(cluster, chains)?;
-                }
-                cluster.restart(victim)?;
-                cluster.wait_for_members(cluster.size(), WAIT_TIMEOUT)?;
+    check_crashes("object");
+}
+
+#[test]
+fn timers_fire_once_despite_crashes_in_shard_scope() {
+    check_crashes("shard");
+}
+
+fn check_crashes(scope: &str) {
+    with_cluster(options(), |cluster| {
+        wait_for_latest_format_level(cluster)?;
+        cluster.deploy("timed", "w", &["--state-scope", scope])?;
+        // The same node may crash repeatedly, and must not be quarantined for it.
+        cluster.cli(&["settings", "set", "flap_limit=0"])?;
+        // In shard scope, the keys of a shard would share one counter.
+        let chains = if scope == "object" { CHAINS } else { 1 };
+        for number in 0..chains {
+            call(cluster, &key(number), "set", &format!("again +100 again 200 {COUNTDOWN}"))?;
+        }
+        for waits_for_failover in [true, false, true] {
+            wait_for_runs(cluster, chains)?;
+            let victim = cluster.owner_of(&cluster.call(0, "w", &key(0), "get", b"")?.ensure_ok()?)?;
+            cluster.kill(victim)?;
+            if waits_for_failover {
                 cluster.wait_until_served(WAIT_TIMEOUT)?;
+                wait_for_runs(cluster, chains)?;
             }
-            wait_for_runs(cluster, chains)?;
-            for victim in 0..cluster.size() {
-                cluster.kill(victim)?;
-            }
-            for victim in 0..cluster.size() {
-                cluster.restart(victim)?;
-            }
+            cluster.restart(victim)?;
+            cluster.wait_for_members(cluster.size(), WAIT_TIMEOUT)?;
             cluster.wait_until_served(WAIT_TIMEOUT)?;
-            wait_for_runs(cluster, chains)?;
-            cluster.cli(&["pause", "w"])?;
-            for chain in 0..chains {
-                check_chain(cluster, chain)?;
-                // Let the chain end with its next run.
-                call(cluster, &key(chain), "set", "again +100 again 100 1")?;
-            }
-            cluster.cli(&["resume", "w"])?;
-            cluster.wait("the chains to end", WAIT_TIMEOUT, |cluster| {
-                let listing = cluster.cli(&["timers", "w"])?;
-                ensure!(listing.trim() == "no timers", "{listing}");
-                Ok(())
-            })
-        });
-    }
+        }
+        wait_for_runs(cluster, chains)?;
+        for victim in 0..cluster.size() {
+            cluster.kill(victim)?;
+        }
+        for victim in 0..cluster.size() {
+            cluster.restart(victim)?;
+        }
+        cluster.wait_until_served(WAIT_TIMEOUT)?;
+        wait_for_runs(cluster, chains)?;
+        cluster.cli(&["pause", "w"])?;
+        for chain in 0..chains {
+            check_chain(cluster, chain)?;
+            // Let the chain end with its next run.
+            call(cluster, &key(chain), "set", "again +100 again 100 1")?;
+        }
+        cluster.cli(&["resume", "w"])?;
+        cluster.wait("the chains to end", WAIT_TIMEOUT, |cluster| {
+            let listing = cluster.cli(&["timers", "w"])?;
+            ensure!(listing.trim() == "no timers", "{listing}");
+            Ok(())
+        })
+    });
 }
 
 #[test]
