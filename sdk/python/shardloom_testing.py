@@ -16,7 +16,7 @@ Messages wait for `world.deliver()`, which makes their calls.
 Other hosts answer what `world.answers(url, ...)` has said, and other workloads what `world.answers_of(workload, ...)` has.
 `world.told()` tells what followers have got.
 
-The state is kept by `shardloom world`, by the rules of a cluster and what the project's shardloom.toml says.
+The state is kept by `shardloom test-host`, by the rules of a cluster and what the project's shardloom.toml says.
 """
 
 from __future__ import annotations

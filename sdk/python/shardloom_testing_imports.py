@@ -1,4 +1,4 @@
-"""The bindings for a handler under test: each import is passed on to `shardloom world`."""
+"""The bindings for a handler under test: each import is passed on to `shardloom test-host`."""
 
 from __future__ import annotations
 

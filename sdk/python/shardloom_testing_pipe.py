@@ -1,4 +1,4 @@
-"""The pipe to `shardloom world`, which keeps the state of a test by the rules of a cluster."""
+"""The pipe to `shardloom test-host`, which keeps the state of a test by the rules of a cluster."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ class Pipe:
     def __init__(self) -> None:
         self._program = _program()
         try:
-            self._process = subprocess.Popen([self._program, "world", SDK], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
+            self._process = subprocess.Popen([self._program, "test-host", SDK], stdin=subprocess.PIPE, stdout=subprocess.PIPE)
         except OSError as error:
             raise RuntimeError(
                 f"the test host ({self._program}) failed to start: {error.strerror}. "

@@ -1,4 +1,4 @@
-// Tests of how `shardloom_world.h` finds, asks and ends `shardloom world`, on the machine that builds: `./test.sh`.
+// Tests of how `shardloom_world.h` finds, asks and ends `shardloom test-host`, on the machine that builds: `./test.sh`.
 
 #define _POSIX_C_SOURCE 200809L
 

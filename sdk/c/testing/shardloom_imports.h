@@ -1,4 +1,4 @@
-// Stands for the bindings: passes the imports of a handler on to `shardloom world`; `shardloom_world.h` includes it.
+// Stands for the bindings: passes the imports of a handler on to `shardloom test-host`; `shardloom_world.h` includes it.
 
 #ifndef SHARDLOOM_IMPORTS_H
 #define SHARDLOOM_IMPORTS_H

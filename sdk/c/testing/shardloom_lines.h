@@ -1,4 +1,4 @@
-// The lines to and from `shardloom world`, as `sdk/WORLD.md` has them; `shardloom_world.h` includes it.
+// The lines to and from `shardloom test-host`, as `sdk/WORLD.md` has them; `shardloom_world.h` includes it.
 
 #ifndef SHARDLOOM_LINES_H
 #define SHARDLOOM_LINES_H

@@ -1,4 +1,4 @@
-// Starts `shardloom world`, and exchanges lines with it. Only this file knows of POSIX.
+// Starts `shardloom test-host`, and exchanges lines with it. Only this file knows of POSIX.
 //
 // `test.sh` compiles it apart, so that a handler may have functions named `read`, `poll` or `pause`. Where WORLD_PIPE_APART is not
 // defined, `shardloom_lines.h` includes it.
@@ -67,7 +67,7 @@ static void world_pipe_open(void) {
   posix_spawn_file_actions_init(&ends);
   posix_spawn_file_actions_adddup2(&ends, asked[0], STDIN_FILENO);
   posix_spawn_file_actions_adddup2(&ends, answers[1], STDOUT_FILENO);
-  char *arguments[] = {(char *)world_pipe.program, (char[]){"world"}, sdk, NULL};
+  char *arguments[] = {(char *)world_pipe.program, (char[]){"test-host"}, sdk, NULL};
   int error = posix_spawnp(&world_pipe.child, world_pipe.program, &ends, NULL, arguments, environ);
   posix_spawn_file_actions_destroy(&ends);
   if (error) world_pipe_fail("failed to start", strerror(error));

@@ -1,5 +1,5 @@
 // The host for tests of handlers on the machine that builds: include it and the handler's source, and run that with `test.sh`. It
-// stands for the bindings, so it is included once, in the file with `main`. The state is in `shardloom world`, a child process with
+// stands for the bindings, so it is included once, in the file with `main`. The state is in `shardloom test-host`, a child process with
 // the rules of a cluster.
 
 #ifndef SHARDLOOM_WORLD_H

@@ -1,4 +1,4 @@
-// Package test has what the SDK promises, on `shardloom world`.
+// Package test has what the SDK promises, on `shardloom test-host`.
 package test
 
 import (

@@ -1,6 +1,6 @@
 //go:build !wasip1
 
-// Package world is the host for tests of workloads without a cluster, by `go test`. `shardloom world` keeps the state, by the rules of a
+// Package world is the host for tests of workloads without a cluster, by `go test`. `shardloom test-host` keeps the state, by the rules of a
 // cluster and what the project's shardloom.toml says.
 //
 // Its clock stands still but for [Advance], and messages wait for [Deliver].
@@ -40,7 +40,7 @@ var ended []Ended
 // The handler's package begins after this one, and is to find what it finds on a node.
 func init() {
 	time.Local = time.UTC
-	// Where `shardloom world` does not start, the first test that needs it says so.
+	// Where `shardloom test-host` does not start, the first test that needs it says so.
 	defer func() { _ = recover() }()
 	host.Current().ShowSettings()
 }

@@ -1,4 +1,4 @@
-// What handlers of both styles tell their followers, on `shardloom world`.
+// What handlers of both styles tell their followers, on `shardloom test-host`.
 
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";

@@ -1,4 +1,4 @@
-// The helper, on `shardloom world`: `npm test`.
+// The helper, on `shardloom test-host`: `npm test`.
 
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";

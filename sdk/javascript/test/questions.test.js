@@ -1,4 +1,4 @@
-// Questions of both styles, on `shardloom world`.
+// Questions of both styles, on `shardloom test-host`.
 
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";

@@ -83,7 +83,7 @@ function allows(grant, { hostname, port, protocol }) {
   return [host, `${host}:${port || (protocol === "https:" ? 443 : 80)}`].includes(grant.toLowerCase().replace(/\.(?=:|$)/, ""));
 }
 
-/** The grants of the shardloom.toml that `shardloom world` goes by, which has checked the file. */
+/** The grants of the shardloom.toml that `shardloom test-host` goes by, which has checked the file. */
 function projectGrants() {
   const text = [testDirectory(), SDK].map(projectAbove).find((found) => found !== undefined);
   if (text === undefined) return undefined;

@@ -6,7 +6,7 @@ import { createInterface } from "node:readline";
 import { workerData } from "node:worker_threads";
 
 const { program, near, cwd, port, answered } = workerData;
-const host = spawn(program.includes(sep) ? resolve(program) : program, ["world", near], { cwd, stdio: ["pipe", "pipe", "inherit"] });
+const host = spawn(program.includes(sep) ? resolve(program) : program, ["test-host", near], { cwd, stdio: ["pipe", "pipe", "inherit"] });
 let isAwaited = false;
 let trouble;
 

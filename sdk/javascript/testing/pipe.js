@@ -1,4 +1,4 @@
-// The pipe to `shardloom world`, which keeps the state of a test by the rules of a cluster. A handler's imports can't
+// The pipe to `shardloom test-host`, which keeps the state of a test by the rules of a cluster. A handler's imports can't
 // await: so a worker has the process, and this thread sleeps until it has the answer.
 
 import { existsSync, readFileSync } from "node:fs";

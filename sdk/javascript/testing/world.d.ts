@@ -81,7 +81,7 @@ export interface Told {
   bytes?: Uint8Array;
 }
 
-/** The host of a handler under test: `shardloom world` keeps its state, by the rules of a cluster and the project's shardloom.toml. */
+/** The host of a handler under test: `shardloom test-host` keeps its state, by the rules of a cluster and the project's shardloom.toml. */
 export const world: {
   /** Whether `set` is refused for want of room. */
   full: boolean;

@@ -1,4 +1,4 @@
-// The host's interfaces for tests of handlers without a cluster. The state is kept by `shardloom world`, by the rules of a
+// The host's interfaces for tests of handlers without a cluster. The state is kept by `shardloom test-host`, by the rules of a
 // cluster and what the project's shardloom.toml says.
 
 import { randomFillSync } from "node:crypto";

@@ -1,4 +1,4 @@
-"""The helper, on `shardloom world`."""
+"""The helper, on `shardloom test-host`."""
 
 import json
 import os

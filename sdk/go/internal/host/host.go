@@ -1,5 +1,5 @@
 // Package host is what the node that runs a guest does for it. On WebAssembly it asks the node; elsewhere, as in tests, it asks
-// `shardloom world`.
+// `shardloom test-host`.
 package host
 
 import (

@@ -26,7 +26,7 @@ const sqlWaitMax = 10 * time.Minute
 
 const silent = "the test host is not responding: check that the shardloom binary in SHARDLOOM_BIN or PATH matches this SDK's version"
 
-// pipe leads to `shardloom world`, which keeps the state of a test by the rules of a cluster.
+// pipe leads to `shardloom test-host`, which keeps the state of a test by the rules of a cluster.
 type pipe struct {
 	program        string
 	asked, answers *os.File
@@ -41,7 +41,7 @@ type pipe struct {
 var opened = sync.OnceValue(func() *pipe {
 	_, source, _, _ := runtime.Caller(0)
 	sdk := filepath.Join(source, "..", "..", "..")
-	pipe, err := start(exec.Command(program(sdk), "world", sdk))
+	pipe, err := start(exec.Command(program(sdk), "test-host", sdk))
 	if err != nil {
 		panic(fmt.Sprintf("the test host failed to start: %v. Add shardloom to PATH, or set SHARDLOOM_BIN", err))
 	}

@@ -1,4 +1,4 @@
-//! The host implementation for tests. Each import sends one line to `shardloom world`.
+//! The host implementation for tests. Each import sends one line to `shardloom test-host`.
 
 use std::any::Any;
 use std::cell::{Cell, RefCell};

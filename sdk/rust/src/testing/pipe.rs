@@ -1,4 +1,4 @@
-//! The connection to `shardloom world`, which stores a test's state with the same rules as a cluster.
+//! The connection to `shardloom test-host`, which stores a test's state with the same rules as a cluster.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -48,7 +48,7 @@ impl Pipe {
     pub(super) fn open() -> Pipe {
         let binary = shardloom_binary();
         let mut command = Command::new(&binary);
-        command.args(["world", SDK]);
+        command.args(["test-host", SDK]);
         Pipe::start(command, RESPONSE_TIMEOUT).unwrap_or_else(|error| {
             panic!(
                 "the test host ({}) failed to start: {error}. Add shardloom to PATH, or set \
