@@ -59,7 +59,7 @@ export class ClusterPin {
    */
   observeSubscription(origin, response) {
     const { status } = response;
-    // Some proxies write their own handshake response, which worked in 0.1.0.
+    // Some proxies write their own handshake response.
     if (mayBeNode(response) || (status === 101 && !this.#isFixed)) {
       this.#otherServers.delete(origin);
       return this.observe(origin, response);
@@ -100,7 +100,7 @@ function parseId(id) {
 }
 
 /**
- * Some feeds, and the errors of version 0.1.0, have no `shardloom-*` headers.
+ * A feed or an error can lack the `shardloom-*` headers, for example behind a proxy.
  * @param {{ status: number, headers: Headers }} response
  */
 function mayBeNode({ status, headers }) {

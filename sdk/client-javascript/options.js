@@ -6,7 +6,7 @@ const WARNINGS_MAX = 20;
 const warned = new Set();
 
 /**
- * Logs each unknown option once. It is not an error, because release 0.1.0 ignored such options.
+ * Logs each unknown option once.
  * @param {object} unknown The options that remain after the known ones.
  */
 export function warnOfUnknown(unknown) {

@@ -56,7 +56,7 @@ class ClusterPin:
 
     def observe_subscription(self, origin: str, status: int, headers: Mapping[str, str], tries: int) -> None:
         """Like `observe`, for a feed or a WebSocket. Raises a TemporaryError to try the next URL."""
-        # Some proxies write their own handshake response, which worked in 0.1.0.
+        # Some proxies write their own handshake response.
         if _may_be_node(status, headers) or (status == 101 and not self._is_fixed):
             self._other_servers.discard(origin)
             if mismatch := self.observe(origin, status, headers):
@@ -88,7 +88,7 @@ class ClusterPin:
 
 
 def _may_be_node(status: int, headers: Mapping[str, str]) -> bool:
-    """Some feeds, and the errors of version 0.1.0, have no `shardloom-*` headers."""
+    """A feed or an error can lack the `shardloom-*` headers, for example behind a proxy."""
     return has_node_headers(headers) or media_type(headers) in _NODE_TYPES or status in _PROXY_STATUSES
 
 
