@@ -63,10 +63,7 @@ static inline void world_check(bool right, const char *what, const char *file, i
 #include "shardloom_views.h"
 #include "shardloom_imports.h"
 #include "shardloom_http_mocks.h"
-// Bindings that were generated for an older world lack SQL.
-#ifdef SHARDLOOM_SHARD_SQL_SQL_VALUE_NULL
 #include "shardloom_sql_imports.h"
-#endif
 
 // Forgets all rows, timers, messages and the test's settings and answers, and sets the clock back.
 static inline void world_reset(void) {
