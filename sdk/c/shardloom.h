@@ -162,24 +162,12 @@ static inline bool sl_delete(sl_bytes key, sl_failure *failure) {
   return shardloom_shard_store_delete(&key, &error) || sl_not_taken(failure, &error);
 }
 
-// Reads a page with `store`, which older nodes have too.
-static inline bool sl_read_forward(sl_scan *scan, uint32_t rows, sl_text *error) {
-  (void)error;
-  shardloom_shard_store_scan(&scan->start, scan->bounded ? &scan->end : NULL, rows, &scan->rows);
-  return true;
-}
-
-static inline sl_scan sl_in_state(sl_scan scan) {
-  scan.read_page = sl_read_forward;
-  return scan;
-}
-
 // Starts a scan of the keys with a prefix, in key order. Call `sl_next` until it returns false, and then `sl_scan_end`. For the
 // last 20 rows, use `sl_limit(sl_reverse(sl_scan_prefix(prefix)), 20)`.
-static inline sl_scan sl_scan_prefix(sl_bytes prefix) { return sl_in_state(sl_prefix_bounds(prefix)); }
+static inline sl_scan sl_scan_prefix(sl_bytes prefix) { return sl_prefix_bounds(prefix); }
 
 // Starts a scan from `start` (inclusive) to `end` (exclusive). An empty `end` is unbounded.
-static inline sl_scan sl_scan_range(sl_bytes start, sl_bytes end) { return sl_in_state(sl_range_bounds(start, end)); }
+static inline sl_scan sl_scan_range(sl_bytes start, sl_bytes end) { return sl_range_bounds(start, end); }
 
 // Reads the next row. The key and value belong to the scan, and are valid until the next call.
 static inline bool sl_next(sl_scan *scan, sl_bytes *key, sl_bytes *value) {

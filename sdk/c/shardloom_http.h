@@ -273,7 +273,6 @@ static inline bool sl_next(sl_keys *keys, sl_bytes *key, sl_response *response) 
 
 static inline sl_scan sl_in_bucket(sl_bucket bucket, sl_scan scan) {
   scan.bucket = (sl_option_text){.is_some = true, .val = bucket.name};
-  scan.read_page = sl_read_range;
   return scan;
 }
 

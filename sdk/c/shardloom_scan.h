@@ -32,8 +32,6 @@ typedef struct sl_scan {
   size_t at;
   // Borrowed from the bucket, if the scan has one.
   sl_option_text bucket;
-  // Fills `rows`. It is a pointer so that a component imports `ranges` only if it needs it.
-  bool (*read_page)(struct sl_scan *scan, uint32_t rows, sl_text *error);
 } sl_scan;
 
 static inline bool sl_read_range(sl_scan *scan, uint32_t rows, sl_text *error) {
@@ -44,7 +42,6 @@ static inline bool sl_read_range(sl_scan *scan, uint32_t rows, sl_text *error) {
 // Makes a new scan start at the last key of its range, and read in descending order.
 static inline sl_scan sl_reverse(sl_scan scan) {
   scan.reverse = true;
-  scan.read_page = sl_read_range;
   return scan;
 }
 
@@ -61,7 +58,7 @@ static inline void sl_scan_end(sl_scan *scan) {
   *scan = (sl_scan){0};
 }
 
-// Returns the bounds of a scan, without a reader. An empty `end` is unbounded.
+// Returns a scan of the state. An empty `end` is unbounded.
 static inline sl_scan sl_range_bounds(sl_bytes start, sl_bytes end) {
   return (sl_scan){.start = sl_copy(start.ptr, start.len), .end = sl_copy(end.ptr, end.len), .bounded = end.len > 0, .limit = SIZE_MAX};
 }
@@ -96,7 +93,7 @@ static inline bool sl_scan_advance(sl_scan *scan, sl_bytes *key, sl_bytes *value
     sl_rows_free(&scan->rows);
     scan->rows = (sl_rows){0};
     scan->at = 0;
-    scan->failed = !scan->read_page(scan, scan->limit < SL_PAGE_ROWS ? (uint32_t)scan->limit : SL_PAGE_ROWS, error);
+    scan->failed = !sl_read_range(scan, scan->limit < SL_PAGE_ROWS ? (uint32_t)scan->limit : SL_PAGE_ROWS, error);
     scan->limit = scan->rows.len == 0 ? 0 : scan->limit - scan->rows.len;
     if (scan->rows.len == 0) return false;
     sl_scan_past(scan, scan->rows.ptr[scan->rows.len - 1].f0);

@@ -19,17 +19,14 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 #: The world of a module, by the name that it must have.
-WORLDS = {"Handler": "shard-handler", "IncomingHandler": "http-proxy"}
-#: The modules of both packages whose interfaces not every world has.
+WORLDS = {"Handler": "shard-handler-timed", "IncomingHandler": "http-proxy"}
+#: The modules whose interfaces not every HTTP world has.
 APART = ["timers", "messages", "expiry", "erasure", "questions", "feed"]
-#: The module for reverse scans and bucket scans. A handler that names either counts as importing it.
+#: The module for scans. An HTTP component that calls `scan` counts as importing it.
 SCANS = "shardloom_scan"
 #: What is behind the name of a world, in this order, for modules that import any of these.
 MORE = {
-    "shard-handler": {
-        "-timed": {SCANS, *(f"shardloom_guest.{name}" for name in APART)},
-        "-sending": {"shardloom_guest.fetch", "shardloom_guest.aiofetch"},
-    },
+    "shard-handler-timed": {"-sending": {"shardloom_guest.fetch", "shardloom_guest.aiofetch"}},
     "http-proxy": {
         "-placed": {SCANS, *(f"shardloom_http.{name}" for name in ["where", *APART])},
         "-sending": {"shardloom_http.fetch"},
@@ -42,9 +39,9 @@ CLASS_IMPORTS = {
 CLASS_WORLD = "shard-handler-class"
 #: The modules that need the SQL interface, and the worlds that have it.
 SQL_IMPORTS = {"shardloom_sql", "shardloom_guest.sql", "shardloom_http.sql"}
-SQL_WORLDS = {"shard-handler": "shard-handler-sql", "http-proxy": "http-proxy-sql"}
+SQL_WORLDS = {"shard-handler-timed": "shard-handler-sql", "http-proxy": "http-proxy-sql"}
 #: The prefixes of the worlds in which a module can define a class.
-CLASS_WORLDS = (CLASS_WORLD, SQL_WORLDS["shard-handler"])
+CLASS_WORLDS = (CLASS_WORLD, SQL_WORLDS[WORLDS["Handler"]])
 #: Worlds of which there is one that more hosts have, without a log.
 COMMON = {"http-proxy": "http-proxy-common", "http-proxy-sending": "http-proxy-common-sending"}
 #: What a module imports that writes to the log.
@@ -78,7 +75,7 @@ def world_of(handler: Path) -> str:
     is_class = has_class and "http-proxy" not in found
     if not is_class and len(found) != 1:
         raise SystemExit(f"{handler}: the module must define a subclass of Durable, {' or '.join(WORLDS)}")
-    base = "shard-handler" if is_class else found[0]
+    base = WORLDS["Handler"] if is_class else found[0]
     sending = "-sending" if modules & MORE[base]["-sending"] else ""
     if modules & SQL_IMPORTS:
         return SQL_WORLDS[base] + sending
@@ -92,7 +89,6 @@ def modules_of(handler: Path) -> set[str]:
     """What a handler imports, also by the modules beside it that it imports."""
     modules: set[str] = set()
     sources = [handler]
-    has_scan = False
     for source in sources:
         package = source.relative_to(handler.parent).parts[:-1]
         for step in ast.walk(ast.parse(source.read_bytes(), str(source))):
@@ -103,18 +99,15 @@ def modules_of(handler: Path) -> set[str]:
                     modules |= {".".join(filter(None, [*above, module, one.name])) for one in imported}
                 case ast.Import(names=imported):
                     modules |= {one.name for one in imported}
-                case ast.Call(func=ast.Attribute(attr="scan") | ast.Name(id="scan"), keywords=keywords):
-                    has_scan = True
-                    # A keyword without a name is `**options`.
-                    if any(keyword.arg in ("reverse", None) for keyword in keywords):
-                        modules.add(SCANS)
+                case ast.Call(func=ast.Attribute(attr="scan") | ast.Name(id="scan")):
+                    modules.add(SCANS)
         modules |= {name[:at] for name in modules for at, letter in enumerate(name) if letter == "."}
         for name in sorted(modules):
             place = handler.parent.joinpath(*name.split("."))
             for file in [place.with_suffix(".py"), place / "__init__.py"]:
                 if not name.startswith("shardloom_") and file not in sources and file.is_file():
                     sources.append(file)
-    return modules | {SCANS} if has_scan and "shardloom_http" in modules else modules
+    return modules
 
 
 def logs(handler: Path) -> bool:

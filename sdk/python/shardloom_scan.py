@@ -10,13 +10,13 @@ from shardloom_text import bytes_of
 try:
     from wit_world.imports import ranges
 except ImportError:
-    # Older nodes and other runtimes lack the interface, so the build omits it unless it is needed.
+    # Other runtimes lack the interface, so the build omits it from an HTTP component without a scan.
     ranges = None  # type: ignore[assignment,unused-ignore]
 
 #: The host's maximum rows per page.
 PAGE_ROWS = 1000
 OMITTED = (
-    "the build omitted reverse scans and bucket scans because the handler's own files never name them:"
+    "the build omitted bucket scans because the handler's own files never name them:"
     " add `import shardloom_scan` to the handler"
 )
 

@@ -31,7 +31,7 @@ func Scan(prefix string, options ...shardloom.ScanOption) iter.Seq2[string, []by
 
 // Range is like [Scan], for the keys from start (inclusive) to end (exclusive). An empty end is unbounded.
 func Range(start, end string, options ...shardloom.ScanOption) iter.Seq2[string, []byte] {
-	rows := scan.Scan{Start: start, End: end, ReadPage: readForward}.Rows(options)
+	rows := scan.Scan{Start: start, End: end}.Rows(options)
 	return func(yield func(string, []byte) bool) {
 		for row, err := range rows {
 			// The only errors concern buckets and streamed responses, and a shard handler uses neither.
@@ -43,9 +43,4 @@ func Range(start, end string, options ...shardloom.ScanOption) iter.Seq2[string,
 			}
 		}
 	}
-}
-
-// readForward uses the interface `store`, which older nodes have too.
-func readForward(_ *string, start, end string, limit uint32, _ bool) ([]host.Row, error) {
-	return host.Scan(start, end, limit), nil
 }

@@ -55,11 +55,12 @@ func TestScansRunInBothDirections(t *testing.T) {
 
 func TestLimitBoundsTheRowsRequested(t *testing.T) {
 	var requests []uint32
-	read := func(_ *string, _, _ string, limit uint32, _ bool) ([]host.Row, error) {
+	t.Cleanup(func() { scan.ReadPage = host.ScanRange })
+	scan.ReadPage = func(_ *string, _, _ string, limit uint32, _ bool) ([]host.Row, error) {
 		requests = append(requests, limit)
 		return make([]host.Row, limit), nil
 	}
-	for range (scan.Scan{ReadPage: read}).Rows([]scan.Option{shardloom.Limit(1020)}) {
+	for range (scan.Scan{}).Rows([]scan.Option{shardloom.Limit(1020)}) {
 	}
 	if !slices.Equal(requests, []uint32{1000, 20}) {
 		t.Errorf("requested %v rows", requests)

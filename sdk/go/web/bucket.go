@@ -49,7 +49,7 @@ func (bucket Bucket) Scan(prefix string, options ...shardloom.ScanOption) iter.S
 // Range is like [Bucket.Scan], for the keys from start (inclusive) to end (exclusive). An empty end is unbounded.
 func (bucket Bucket) Range(start, end string, options ...shardloom.ScanOption) iter.Seq2[Row, error] {
 	name := string(bucket)
-	return scan.Scan{Bucket: &name, Start: start, End: end, ReadPage: host.ScanRange}.Rows(options)
+	return scan.Scan{Bucket: &name, Start: start, End: end}.Rows(options)
 }
 
 // Keys reads all keys, page by page. An error is the last thing that it gives.

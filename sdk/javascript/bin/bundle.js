@@ -7,6 +7,7 @@ import { fileURLToPath } from "node:url";
 
 import { build } from "esbuild";
 
+import { BUCKET_SCAN, WITHOUT_RANGES } from "./bucket-scans.js";
 import { BACKGROUND, featuresFor } from "./class-features.js";
 import { tolerant } from "./class-settings.js";
 import { declaredMigrations } from "./declared-migrations.js";
@@ -17,7 +18,6 @@ import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
-import { SCAN_MODULES, WITHOUT_RANGES, needsRanges } from "./range-scans.js";
 import { textFiles } from "./text-files.js";
 import { wasmFiles } from "./wasm-files.js";
 import { withoutDom } from "./without-dom.js";
@@ -119,7 +119,7 @@ export async function survey(handler, minify, isFetch = undefined) {
   const { migrations, note } = sqlModule ? declaredMigrations(plain.script, sqlModule) : {};
   if (note !== undefined) notes.add(note);
   const hasClass = uses("src/class/durable.js");
-  const ranges = needsRanges(code, { hasBucket: uses("src/bucket.js"), hasClass }) ? {} : WITHOUT_RANGES;
+  const ranges = isHttp && !BUCKET_SCAN.test(code) ? WITHOUT_RANGES : {};
   async function bundle(entry) {
     const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), ...resolvers];
     const isDescription = entry === "described";
@@ -158,14 +158,14 @@ async function withGlobals(resolvers, project) {
   }
 }
 
-/** Returns a bundle without the polyfills and `SCAN_MODULES`, and without `serve`, SQL and the class runtime, which merely accept promises. esbuild starts each module with its path. */
+/** Returns a bundle without the polyfills, and without `serve`, SQL and the class runtime, which merely accept promises. esbuild starts each module with its path. */
 function codeToScan({ script, inputs }) {
   const headings = new Set(inputs.map((input) => `// ${input}`));
-  const skipped = ["src/index.js", ...SCAN_MODULES].map((path) => join(SDK, path));
+  const skipped = join(SDK, "src/index.js");
   const skippedDirectories = ["src/class", "src/sql"].map((path) => join(SDK, path, sep));
   let isSkipped = false;
   const lines = script.split("\n").filter((line) => {
-    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || skipped.includes(resolve(line.slice(3))) || skippedDirectories.some((directory) => resolve(line.slice(3)).startsWith(directory));
+    if (headings.has(line)) isSkipped = POLYFILLS.test(line) || resolve(line.slice(3)) === skipped || skippedDirectories.some((directory) => resolve(line.slice(3)).startsWith(directory));
     return !isSkipped && !line.startsWith("//");
   });
   return lines.join("\n");

@@ -1,4 +1,4 @@
-// The import for reverse scans and bucket scans. The build replaces this module in a handler that needs neither: see `bin/range-scans.js`.
+// The import for scans. The build replaces this module in an HTTP component that has none: see `bin/bucket-scans.js`.
 
 /// <reference path="./world.d.ts" />
 

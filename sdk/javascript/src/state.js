@@ -75,9 +75,8 @@ export const state = Object.freeze({
   },
 });
 
-/** A forward scan uses `store`, which older nodes have too. */
 function readPage({ start, end, limit, reverse }) {
-  return reverse ? readRange(null, start, end, limit, true) : store.scan(start, end, limit);
+  return readRange(null, start, end, limit, reverse);
 }
 
 function textOf(bytes, what) {

@@ -18,9 +18,9 @@ const keyOf = (number) => `m/${String(number).padStart(4, "0")}`;
 
 /** Returns the result of `read`, and the number of rows that it fetched from the host. */
 function counted(t, read) {
-  const mocks = [t.mock.method(world.ranges, "scan"), t.mock.method(world.store, "scan")];
+  const { mock } = t.mock.method(world.ranges, "scan");
   const result = read();
-  const fetched = mocks.flatMap(({ mock }) => mock.calls).flatMap((call) => call.result).length;
+  const fetched = mock.calls.flatMap((call) => call.result).length;
   t.mock.restoreAll();
   return [result, fetched];
 }
@@ -52,17 +52,15 @@ test("a class's list jumps over reserved rows", (t) => {
   assert.deepEqual(counted(t, () => keys({ limit: 3 })), [["!", "#", "a"], 4]);
 });
 
-test("a component imports ranges only if it needs them", async (t) => {
+test("only an HTTP component without a scan omits ranges", async (t) => {
   const project = mkdtempSync(join(tmpdir(), "shardloom-"));
   t.after(() => rmSync(project, { recursive: true }));
   const handler = (body) => `import { serve, state } from "@shardloom/guest"; export default serve(() => String(${body}));`;
   const http = (body) => `import { bucket, serve } from "@shardloom/guest/http"; export default serve(() => String(${body}));`;
   const cases = [
-    [handler("[...state.scan({ limit: 2 })].reverse()"), false],
-    [handler("[...state.scan({ reverse: true })]"), true],
+    [handler('[...state["sc" + "an"]()]'), true],
     [http('[...bucket("").keys()]'), false],
     [http('[...bucket("").scan()]'), true],
-    ['import { Durable, query } from "@shardloom/guest"; export default class A extends Durable { @query a(range) { return this.state.list(range); } }', true],
   ];
   for (const [source, expected] of cases) {
     writeFileSync(join(project, "handler.js"), source);

@@ -94,8 +94,7 @@ def scan(
 
 
 def _read_page(unread: Scan, limit: int) -> Page:
-    # A forward scan uses `store`, which older nodes have too.
-    return read_range(None, unread, limit) if unread.reverse else store.scan(unread.start, unread.end, limit)
+    return read_range(None, unread, limit)
 
 
 def _text(value: bytes, what: str) -> str:

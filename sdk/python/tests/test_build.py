@@ -31,8 +31,6 @@ class Building(unittest.TestCase):
         with tempfile.TemporaryDirectory() as project:
             handler = Path(project, "handler.py")
             for module in ["questions", "feed"]:
-                handler.write_text(f"from shardloom_guest import {module}\nHandler = None")
-                self.assertEqual(world_of(handler), "shard-handler-timed")
                 handler.write_text(f"from shardloom_http import {module}\nIncomingHandler = None")
                 self.assertEqual(world_of(handler), "http-proxy-placed")
 
@@ -40,8 +38,8 @@ class Building(unittest.TestCase):
         with tempfile.TemporaryDirectory() as project:
             handler = Path(project, "handler.py")
             for modules, expected in [
-                ("state", "shard-handler"),
-                ("fetch", "shard-handler-sending"),
+                ("state", "shard-handler-timed"),
+                ("fetch", "shard-handler-timed-sending"),
                 ("aiofetch, feed", "shard-handler-timed-sending"),
             ]:
                 handler.write_text(f"import asyncio\nfrom shardloom_guest import {modules}\nHandler = None")

@@ -291,8 +291,8 @@ class Building(unittest.TestCase):
         with tempfile.TemporaryDirectory() as directory:
             module = Path(directory) / "handler.py"
             for text, world_name in [
-                ("Handler = 1", "shard-handler"),
-                ("class Handler: pass", "shard-handler"),
+                ("Handler = 1", "shard-handler-timed"),
+                ("class Handler: pass", "shard-handler-timed"),
                 ("from a import b as IncomingHandler", "http-proxy-common"),
                 ("IncomingHandler: type = int", "http-proxy-common"),
                 ("from shardloom_http.where import place\nIncomingHandler = 1", "http-proxy-placed"),
@@ -307,13 +307,7 @@ class Building(unittest.TestCase):
                 ("import shardloom_http\nIncomingHandler = 1", "http-proxy"),
                 ("IncomingHandler = 1\ndef late():\n    from shardloom_log import info", "http-proxy"),
                 ("from shardloom_http import fetch, log\nIncomingHandler = 1", "http-proxy-sending"),
-                ("from shardloom_guest import state\nHandler = 1", "shard-handler"),
-                ("from shardloom_guest import timers as later\nHandler = 1", "shard-handler-timed"),
-                ("from shardloom_guest.timers import set\nHandler = 1", "shard-handler-timed"),
-                ("import shardloom_guest.timers\nHandler = 1", "shard-handler-timed"),
-                ("from shardloom_guest import messages\nHandler = 1", "shard-handler-timed"),
                 ("from shardloom_http import messages\nIncomingHandler = 1", "http-proxy-placed"),
-                ("from shardloom_guest import expiry\nHandler = 1", "shard-handler-timed"),
                 ("from shardloom_http.expiry import after\nIncomingHandler = 1", "http-proxy-placed"),
             ]:
                 module.write_text(text)

@@ -54,14 +54,10 @@ class Scans(unittest.TestCase):
         self.assertEqual(list(rows.keys(reverse=True)), ["b", "a", "#", "!"])
         self.assertEqual(list(rows.keys(reverse=True, limit=3)), ["b", "a", "#"])
 
-    def test_world_has_ranges_only_if_needed(self):
-        handler = "from shardloom_guest import state\nHandler = "
+    def test_http_world_has_ranges_only_if_needed(self):
         http = "from shardloom_http import Bucket\nIncomingHandler = "
         for source, expected in [
-            (handler + "sorted(state.scan(limit=2), reverse=True)", "shard-handler"),
-            (handler + "state.scan(reverse=True)", "shard-handler-timed"),
-            (handler + "state.scan(**options)", "shard-handler-timed"),
-            (handler + "1\nimport shardloom_scan", "shard-handler-timed"),
+            (http + "1\nimport shardloom_scan", "http-proxy-placed"),
             (http + "Bucket('').keys()", "http-proxy-common"),
             (http + "Bucket('').scan()", "http-proxy-placed"),
         ]:

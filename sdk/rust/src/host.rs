@@ -80,9 +80,7 @@ pub(crate) trait Host {
     /// Reads one page of rows, in order.
     fn scan(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row>;
 
-    /// Reads one page of rows, in descending order. In a component this is a function in `imports`, like
-    /// `repeat_timer`.
-    #[cfg(not(target_arch = "wasm32"))]
+    /// Reads one page of rows, in descending order.
     fn scan_reverse(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row>;
 
     /// Sets a timer for the call's key. Changes nothing on error.

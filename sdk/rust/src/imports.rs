@@ -76,6 +76,11 @@ impl Host for Imports {
         store::scan(start, end, rows_max)
     }
 
+    fn scan_reverse(&self, start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row> {
+        // The only errors concern buckets and streamed responses, and a shard handler uses neither.
+        ranges::scan(None, start, end, rows_max, true).unwrap_or_else(|message| panic!("{message}"))
+    }
+
     fn set_timer(&self, name: &str, due: Due, method: &str, body: &[u8]) -> Result<(), StateError> {
         let due = match due {
             Due::After(after) => timers::Due::After(milliseconds(after)),
@@ -143,12 +148,6 @@ pub(crate) fn repeat_timer(
     let Dates { every, first, zone } = dates;
     let dates = calendar::Dates { every: every.into(), first: first.into(), zone: zone.into() };
     calendar::repeat(name, &dates, method, body).map_err(from_timer_error)
-}
-
-/// Reads one page of rows, in descending order.
-pub(crate) fn scan_reverse(start: &[u8], end: Option<&[u8]>, rows_max: u32) -> Vec<Row> {
-    // The only errors concern buckets and streamed responses, and a shard handler uses neither.
-    ranges::scan(None, start, end, rows_max, true).unwrap_or_else(|message| panic!("{message}"))
 }
 
 /// Erases the call's object.

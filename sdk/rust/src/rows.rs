@@ -63,9 +63,6 @@ impl DoubleEndedIterator for Rows<'_> {
     fn next_back(&mut self) -> Option<Row> {
         if let Some(start) = self.start.take_if(|_| self.back.is_empty()) {
             let rows = self.next_page_rows();
-            #[cfg(target_arch = "wasm32")]
-            let page = crate::imports::scan_reverse(&start, self.end.as_deref(), rows);
-            #[cfg(not(target_arch = "wasm32"))]
             let page = self.host.scan_reverse(&start, self.end.as_deref(), rows);
             if let Some((last, _)) = page.last() {
                 self.start = Some(start);

@@ -15,9 +15,6 @@ func stateSet(key, value string, answer *abi.Answer)
 //go:wasmimport shardloom:shard/store@0.1.0 delete
 func stateDelete(key string, answer *abi.Answer)
 
-//go:wasmimport shardloom:shard/store@0.1.0 scan
-func stateScan(start string, hasEnd bool, end string, limit uint32, answer *abi.Answer)
-
 //go:wasmimport shardloom:shard/ranges@0.1.0 scan
 func rangesScan(isBucket bool, bucket, start string, hasEnd bool, end string, limit uint32, reverse bool, answer *abi.Answer)
 
@@ -60,15 +57,6 @@ func SetFor(bucket *string, key string, value []byte, after uint64) error {
 
 // Erase has the object of the call erased.
 func Erase() error { return written(func(answer *abi.Answer) { erasureErase(answer) }) }
-
-// Scan reads a page of rows, in order; an empty end is the last key's.
-func Scan(start, end string, limit uint32) []Row {
-	abi.Begin()
-	defer abi.End()
-	var answer abi.Answer
-	stateScan(start, end != "", end, limit, &answer)
-	return readRows(answer.Record().List(0, 16))
-}
 
 // ScanRange reads a page of a bucket, or of the state if bucket is nil. An empty end is unbounded.
 func ScanRange(bucket *string, start, end string, limit uint32, reverse bool) ([]Row, error) {

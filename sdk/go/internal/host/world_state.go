@@ -41,11 +41,6 @@ func SetFor(bucket *string, key string, value []byte, after uint64) error {
 // Erase has the object of the call erased.
 func Erase() error { return failure(try("erase")) }
 
-// Scan reads a page of rows, in order; an empty end is the last key's.
-func Scan(start, end string, limit uint32) []Row {
-	return readRows(ask("scan", start, orNone(end), limit))
-}
-
 // ScanRange reads a page of a bucket, or of the state if bucket is nil. An empty end is unbounded.
 func ScanRange(bucket *string, start, end string, limit uint32, reverse bool) ([]Row, error) {
 	var name any

@@ -11,14 +11,13 @@ import (
 // pageRows is the host's maximum number of rows per page.
 const pageRows = 1000
 
-// PageReader has the signature of [host.ScanRange].
-type PageReader func(bucket *string, start, end string, limit uint32, reverse bool) ([]host.Row, error)
+// ReadPage reads from the host. A test replaces it to count the rows.
+var ReadPage = host.ScanRange
 
 // Scan describes a scan. A nil Bucket is the state, and an empty End is unbounded.
 type Scan struct {
 	Bucket     *string
 	Start, End string
-	ReadPage   PageReader
 
 	limit   int
 	reverse bool
@@ -27,9 +26,9 @@ type Scan struct {
 // Option changes the direction or the limit of a scan.
 type Option func(*Scan)
 
-// Reverse replaces the reader, so that only a handler that calls it links the import for reverse scans.
+// Reverse reads in descending order.
 func Reverse() Option {
-	return func(scan *Scan) { scan.reverse, scan.ReadPage = true, host.ScanRange }
+	return func(scan *Scan) { scan.reverse = true }
 }
 
 // Limit ends a scan after this many rows.
@@ -45,7 +44,7 @@ func (scan Scan) Rows(options []Option) iter.Seq2[host.Row, error] {
 	}
 	return func(yield func(host.Row, error) bool) {
 		for unread := scan; unread.limit > 0; {
-			page, err := scan.ReadPage(scan.Bucket, unread.Start, unread.End, uint32(min(unread.limit, pageRows)), scan.reverse)
+			page, err := ReadPage(scan.Bucket, unread.Start, unread.End, uint32(min(unread.limit, pageRows)), scan.reverse)
 			if err != nil {
 				yield(host.Row{}, err)
 				return
