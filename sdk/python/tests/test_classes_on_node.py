@@ -1,25 +1,21 @@
 """A class and a workflow on a real node, through the Python client."""
 
 import json
-import os
 import queue
-import socket
-import subprocess
 import sys
-import tempfile
 import threading
 import unittest
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, redirect_stdout
+from contextlib import ExitStack, contextmanager
 from datetime import datetime, timezone
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from importlib.util import find_spec
-from io import StringIO
 from pathlib import Path
 
 # isort: off
 import shardloom_testing  # noqa: F401 - other tests in this process need it before the SDK
-from shardloom_componentize import HERE, componentize, tool, world_of
+import shared_node
+from shardloom_componentize import HERE
 from shardloom_wasm import CUSTOM_SECTION, Reader, read_sections
 
 CLASSES = Path(__file__).with_name("classes")
@@ -30,7 +26,6 @@ from room import Line, Room  # noqa: E402
 from shardloom_client import BadCall, CallError, Client, Conflict, Invalid, subscribe, with_options  # noqa: E402
 # isort: on
 
-PROGRAM = os.environ.get("SHARDLOOM_BIN", "shardloom")
 #: Seconds to wait for anything that should happen immediately.
 DEADLINE_S = 60
 
@@ -41,32 +36,17 @@ server_url: str
 
 def setUpModule():
     global client, server_url
-    try:
-        tool()
-    except SystemExit as missing:
-        raise unittest.SkipTest(str(missing)) from None
     if find_spec("websockets") is None:
         raise unittest.SkipTest("pip install websockets")
     unittest.addModuleCleanup(resources.close)
-    data = resources.enter_context(tempfile.TemporaryDirectory())
-    with socket.create_server(("127.0.0.1", 0)) as free:
-        port = free.getsockname()[1]
-    command = [PROGRAM, "dev", "--nodes", "1", "--shards", "4", "--http-port", str(port), "--data", data]
-    node = resources.enter_context(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
-    resources.callback(node.kill)
-    if not any("serves" in line for line in node.stdout):
-        raise AssertionError("the node did not start")
-    server_url = f"http://127.0.0.1:{port}"
+    server_url = f"http://{shared_node.address()}"
     client = resources.enter_context(Client(server_url))
 
 
 def deploy(name, *flags):
-    with tempfile.TemporaryDirectory() as work, redirect_stdout(StringIO()):
-        source, component = CLASSES / f"{name}.py", Path(work, f"{name}.wasm")
-        componentize(source, component, HERE.parent.parent / "wit", [], world_of(source))
-        command = [PROGRAM, "deploy", str(component), "--server", server_url, *flags]
-        subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
-        return component.read_bytes()
+    component = shared_node.build(CLASSES / f"{name}.py", name)
+    shared_node.command("deploy", str(component), *flags)
+    return component.read_bytes()
 
 
 @contextmanager

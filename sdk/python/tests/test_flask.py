@@ -8,14 +8,10 @@ from __future__ import annotations
 import decimal
 import io
 import json
-import os
 import re
-import socket
-import subprocess
 import sys
-import tempfile
 import unittest
-from contextlib import ExitStack, redirect_stderr, redirect_stdout
+from contextlib import redirect_stderr
 from http.client import HTTPConnection
 from importlib import import_module
 from importlib.util import find_spec
@@ -25,13 +21,12 @@ from typing import TYPE_CHECKING
 from shardloom_testing import Response, world
 
 # isort: split
+import shared_node
 from test_samples import handler_of, shown_in
 
 import shardloom_start
-from shardloom_componentize import HERE, componentize, tool, world_of
 
 SHOP = Path(__file__).with_name("shop")
-PROGRAM = os.environ.get("SHARDLOOM_BIN", "shardloom")
 SETTINGS = {"SECRET_KEY": "s3", "TZ": "Asia/Tokyo"}
 FORM, JSON = ({"content-type": f"application/{kind}"} for kind in ["x-www-form-urlencoded", "json"])
 #: Where the packages are.
@@ -169,59 +164,23 @@ class InTests(Anywhere, unittest.TestCase):
 
 @unittest.skipUnless(len(PACKAGES) == 3, "pip install django flask tzdata")
 class OnANode(Anywhere, unittest.TestCase):
-    port: int
-
     @classmethod
     def setUpClass(cls) -> None:
-        try:
-            tool()
-        except SystemExit as missing:
-            raise unittest.SkipTest(str(missing)) from None
-        kept = ExitStack()
-        cls.addClassCleanup(kept.close)
-        work = Path(kept.enter_context(tempfile.TemporaryDirectory()))
-        handler, component = SHOP / "library.py", work / "shop.wasm"
-        with redirect_stderr(io.StringIO()) as said, redirect_stdout(io.StringIO()):
-            componentize(handler, component, HERE.parent.parent / "wit", sorted(set(PACKAGES)), world_of(handler))
+        with redirect_stderr(io.StringIO()) as said:
+            component = shared_node.build(SHOP / "library.py", "shop", sorted(set(PACKAGES)))
         cls.warnings = said.getvalue()
-        with socket.create_server(("127.0.0.1", 0)) as free:
-            cls.port = free.getsockname()[1]
-        dev = [
-            PROGRAM,
-            "dev",
-            "--nodes",
-            "1",
-            "--shards",
-            "4",
-            "--http-port",
-            str(cls.port),
-            "--data",
-            str(work / "data"),
-        ]
-        node = kept.enter_context(subprocess.Popen(dev, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True))
-        kept.callback(node.kill)
-        assert node.stdout is not None
-        if not any("serves" in line for line in node.stdout):
-            raise AssertionError("the cluster has not begun")
         settings = [f"--config={name}={value}" for name, value in SETTINGS.items()]
-        cls.command("deploy", str(component), "--key-from", "path:1", *settings)
-
-    @classmethod
-    def command(cls, *words: str) -> str:
-        command = [PROGRAM, *words, "--server", f"http://127.0.0.1:{cls.port}"]
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
-        assert done.returncode == 0, done.stderr
-        return done.stdout
+        shared_node.command("deploy", str(component), "--key-from", "path:1", *settings)
 
     def ask(self, method: str, path: str, body: bytes = b"", headers: dict[str, str] | None = None) -> Response:
-        connection = HTTPConnection("127.0.0.1", self.port, timeout=60)
+        connection = HTTPConnection(shared_node.address(), timeout=60)
         self.addCleanup(connection.close)
         connection.request(method, f"/w/shop{path}", body, headers or {})
         response = connection.getresponse()
         return Response(response.status, response.getheaders(), [response.read()])
 
     def logged(self) -> str:
-        return self.command("logs", "shop")
+        return shared_node.command("logs", "shop")
 
     def test_a_setting_that_the_top_of_a_file_has_missed_is_logged(self) -> None:
         self.says("early")
