@@ -56,10 +56,20 @@ sys.modules[__name__] = load(
 """
 
 
+def parse(source: Path) -> ast.Module:
+    """Parses a module. Python decodes it, as it does on import."""
+    try:
+        return ast.parse(source.read_bytes(), str(source))
+    except (SyntaxError, ValueError) as error:
+        if isinstance(error, ValueError) or "null bytes" in error.msg:
+            raise SystemExit(f"{source} contains null bytes: save the file as UTF-8") from None
+        raise SystemExit(f"{source}:{error.lineno}: {error.msg}") from None
+
+
 def world_of(handler: Path) -> str:
     """The world that a module is written for, by the names that it gives at its top, and by what it imports."""
     names: set[str] = set()
-    for step in ast.parse(handler.read_text(), str(handler)).body:
+    for step in parse(handler).body:
         match step:
             case ast.ClassDef(name=name):
                 names.add(name)
@@ -91,7 +101,7 @@ def modules_of(handler: Path) -> set[str]:
     sources = [handler]
     for source in sources:
         package = source.relative_to(handler.parent).parts[:-1]
-        for step in ast.walk(ast.parse(source.read_bytes(), str(source))):
+        for step in ast.walk(parse(source)):
             match step:
                 case ast.ImportFrom(module=module, names=imported, level=level):
                     above = package[: len(package) + 1 - level] if level else ()
@@ -116,7 +126,7 @@ def logs(handler: Path) -> bool:
         place = source.relative_to(handler.parent).parts
         if any(part.startswith((".", "shardloom_")) or part == "site-packages" for part in place):
             continue
-        for step in ast.walk(ast.parse(source.read_text(), str(source))):
+        for step in ast.walk(parse(source)):
             match step:
                 case ast.ImportFrom(module=module, names=names):
                     taken = {f"{module}.{one.name}" for one in names}

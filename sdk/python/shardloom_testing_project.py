@@ -3,14 +3,15 @@
 import re
 from pathlib import Path
 
+from shardloom_text_file import read_text_file
+
 
 def project_streams() -> bool:
     """Returns whether the nearest `shardloom.toml` sets `stream = true`."""
     for directory in (Path.cwd(), *Path.cwd().parents):
         file = directory / "shardloom.toml"
         if file.is_file():
-            data = file.read_bytes()
-            text = data.decode("utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig")
+            text = read_text_file(file)
             # Python 3.10 has no TOML parser.
             return re.search(r"(?m)^\s*(deploy\.)?stream\s*=\s*true\b", text) is not None
     return False

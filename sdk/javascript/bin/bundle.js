@@ -18,7 +18,7 @@ import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
-import { textFiles } from "./text-files.js";
+import { readTextFile, textFiles } from "./text-files.js";
 import { wasmFiles } from "./wasm-files.js";
 import { withoutDom } from "./without-dom.js";
 import { wranglerBundling } from "./wrangler/bundling.js";
@@ -238,7 +238,7 @@ export function refuseStrangers(project, inputs) {
   const isWorkspace = (directory) => {
     const manifest = join(directory, "package.json");
     if (existsSync(join(directory, "pnpm-workspace.yaml"))) return true;
-    return existsSync(manifest) && JSON.parse(readFileSync(manifest, "utf8")).workspaces !== undefined;
+    return existsSync(manifest) && JSON.parse(readTextFile(manifest)).workspaces !== undefined;
   };
   for (const path of inputs.map((input) => resolve(input))) {
     if (path.startsWith(project + sep) || path.startsWith(SDK) || !path.includes(packages)) continue;

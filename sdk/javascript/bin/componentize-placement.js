@@ -13,6 +13,7 @@ import { build } from "esbuild";
 
 import { SDK, refuseStrangers } from "./bundle.js";
 import { withoutNativeEncodings } from "./polyfills.js";
+import { textFiles } from "./text-files.js";
 
 const USAGE = "usage: componentize-placement.js SOURCE --world shard-function|shard-weigher-v2 --wit DIR --out FILE";
 
@@ -42,7 +43,7 @@ async function bundle(entry) {
     logLevel: "silent",
     inject: GLOBALS.map((path) => join(SDK, "src", path)),
     define: { "process.env.NODE_ENV": '"production"' },
-    plugins: [withoutNativeEncodings],
+    plugins: [withoutNativeEncodings, textFiles],
   });
   refuseStrangers(project, Object.keys(metafile.inputs));
   return outputFiles.map((file) => file.text).join("");

@@ -110,7 +110,7 @@ function facade(name) {
  */
 function isReplacedForBrowsers(directory, specifier) {
   const manifest = join(directory, "package.json");
-  const { name, browser } = existsSync(manifest) ? JSON.parse(readFileSync(manifest, "utf8")) : {};
+  const { name, browser } = existsSync(manifest) ? JSON.parse(new TextDecoder().decode(readFileSync(manifest))) : {};
   if (name !== undefined) return typeof browser === "object" && browser !== null && specifier in browser;
   return dirname(directory) !== directory && isReplacedForBrowsers(dirname(directory), specifier);
 }

@@ -2,11 +2,9 @@
 
 /// <reference types="node" />
 
-import { isUtf8 } from "node:buffer";
 import { readFileSync } from "node:fs";
-import { extname } from "node:path";
 
-import { transform } from "esbuild";
+const SOURCE = /\.([cm]?[jt]sx?|json)$/;
 
 /**
  * Reads UTF-8, or UTF-16 with a byte order mark. Throws on anything else.
@@ -27,20 +25,15 @@ export function readTextFile(path) {
 }
 
 /**
- * Loads a source file that is not UTF-8. Invalid bytes are an error, unless they are only in comments.
- *
  * @param {string} path
- * @returns {Promise<import("esbuild").OnLoadResult | undefined>}
+ * @param {import("esbuild").Loader} loader
+ * @returns {import("esbuild").OnLoadResult}
  */
-async function loadSource(path) {
-  const bytes = readFileSync(path);
-  if (isUtf8(bytes)) return undefined;
-  const loader = /** @type {import("esbuild").Loader} */ (extname(path).replace(/^\.[cm]?/, ""));
+function load(path, loader) {
   try {
     return { contents: readTextFile(path), loader };
   } catch (error) {
-    const stripped = await transform(bytes.toString(), { loader, charset: "utf8", minifyWhitespace: true, legalComments: "none" }).catch(() => undefined);
-    return stripped && !stripped.code.includes("\ufffd") ? undefined : { errors: [{ text: /** @type {Error} */ (error).message }] };
+    return { errors: [{ text: /** @type {Error} */ (error).message }] };
   }
 }
 
@@ -55,14 +48,10 @@ export const textFiles = {
     onLoad({ filter: /./, namespace: "file" }, ({ path, with: attributes }) => {
       // drizzle-kit imports its migrations without an attribute.
       const type = attributes.type ?? (/\.(sql|txt)$/.test(path) ? "text" : undefined);
-      if (type !== "text") return undefined;
-      try {
-        return { contents: readTextFile(path), loader: "text" };
-      } catch (error) {
-        return { errors: [{ text: /** @type {Error} */ (error).message }] };
-      }
+      if (type === "text") return load(path, "text");
+      // A user cannot save a package's files again.
+      const isOwnSource = SOURCE.test(path) && type !== "bytes" && !path.includes("node_modules");
+      return isOwnSource ? load(path, "default") : undefined;
     });
-    // A user cannot save a package's files again.
-    onLoad({ filter: /\.([cm]?[jt]sx?|json)$/, namespace: "file" }, ({ path }) => (path.includes("node_modules") ? undefined : loadSource(path)));
   },
 };

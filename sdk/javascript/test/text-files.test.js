@@ -57,6 +57,5 @@ test("a source file in another encoding keeps its text or is rejected", async (c
     return (await survey(join(project, "handler.ts"), false)).code;
   };
   assert.match(await build('\ufeffconst city = "Zürich";', "utf16le"), /Z(ü|\\xFC)rich/);
-  assert.match(await build('const city = "Bern"; // Not Zürich.', "latin1"), /Bern/);
   await assert.rejects(build('const city = "Zürich";', "latin1"), /handler\.ts is not valid UTF-8/);
 });

@@ -143,8 +143,8 @@ test("an environment that is selected in a file fails the build", () => {
     '\ufeffCLOUDFLARE_ENV="staging"\r\n',
     "# Wrangler\n\n  export CLOUDFLARE_ENV = staging # for now\n",
     "EMPTY=\n  \nCLOUDFLARE_ENV='staging'\n",
+    "EMPTY=\rCLOUDFLARE_ENV=staging\r",
     Buffer.from("\ufeffCLOUDFLARE_ENV=staging\r\n", "utf16le"),
-    Buffer.from("CITY=Köln\nCLOUDFLARE_ENV=staging\n", "latin1"),
   ];
   for (const file of [".env", ".env.local"]) {
     for (const content of contents) {
@@ -153,6 +153,7 @@ test("an environment that is selected in a file fails the build", () => {
       assert.ok(stderr.startsWith(`CLOUDFLARE_ENV in ${file} selects staging,`), stderr);
     }
   }
+  assert.match(new Project({}, { ".env": Buffer.from("CITY=Köln", "latin1") }).translate().stderr, /\.env is not valid UTF-8/);
   const unselected = [{ ".env": "# CLOUDFLARE_ENV=staging\n" }, { ".env/pyvenv.cfg": "" }, { ".env": contents[0], ".env.local": "CLOUDFLARE_ENV=\n" }];
   for (const files of unselected) assert.equal(new Project({}, files).translate().status, 0);
 });

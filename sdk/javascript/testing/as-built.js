@@ -2,7 +2,7 @@
 // modules get the guest's `process.env` and `Intl`, and nothing that Node.js alone has, also outside of their functions. They and
 // the packages that they import get the SDK's globals.
 
-import { existsSync, readFileSync } from "node:fs";
+import { existsSync } from "node:fs";
 import { builtinModules } from "node:module";
 import { relative, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
@@ -55,7 +55,7 @@ export async function resolveAsBuilt(specifier, context, next) {
 
 /** Whether a file of the project is part of the handler, and not a test or its helper. */
 function isHandlerCode(path, isImportedByHandler) {
-  const source = textOf(path);
+  const source = readTextFile(path);
   if (TEST_FILE.test(relative(".", path).replaceAll(sep, "/")) || TEST_IMPORT.test(source)) return false;
   return isImportedByHandler || ofGuest.has(pathToFileURL(path).href) || IMPORTS_HOST.test(source) || !NODE_IMPORT.test(source);
 }
@@ -73,14 +73,14 @@ export async function loadAsBuilt(url, context, next) {
   const made = (source) => ({ format: "module", source, shortCircuit: true });
   if (context.importAttributes?.type === "text" || path.endsWith(".sql")) return made(`export default ${JSON.stringify(readTextFile(path))};`);
   const isPackage = url.includes("/node_modules/");
-  if (path.endsWith(".json") && !isPackage) return made(`${naming(namedBy(textOf(path)))}export default JSON.parse(${JSON.stringify(textOf(path))});`);
+  if (path.endsWith(".json") && !isPackage) return made(`${naming(namedBy(readTextFile(path)))}export default JSON.parse(${JSON.stringify(readTextFile(path))});`);
   const isTyped = /\.m?ts$/.test(path);
   const bundled = bundledSource(url);
-  const loaded = bundled !== undefined || isTyped ? made(bundled ?? textOf(path)) : await next(url, context);
+  const loaded = bundled !== undefined || isTyped ? made(bundled ?? readTextFile(path)) : await next(url, context);
   if (loaded.format !== "module") return loaded;
   const source = Buffer.from(loaded.source).toString().replace(/^#!/, "//");
   const isOwn = !isPackage && isHandlerCode(path, false);
-  const usesNode = isOwn && MENTIONS_NODE_GLOBAL.test(textOf(path));
+  const usesNode = isOwn && MENTIONS_NODE_GLOBAL.test(readTextFile(path));
   const isChanged = usesNode || (isOwn && MENTIONS.test(source));
   if (isOwn || bundled !== undefined) ofGuest.add(url);
   const usesWeb = (isOwn || (isPackage && ofGuest.has(url))) && MENTIONS_WEB.test(source);
@@ -96,7 +96,7 @@ export async function loadAsBuilt(url, context, next) {
     loader: isTyped ? "ts" : "js",
     target: "es2022",
     supported: { "import-attributes": true },
-    tsconfigRaw: existsSync("tsconfig.json") ? textOf("tsconfig.json") : {},
+    tsconfigRaw: existsSync("tsconfig.json") ? readTextFile("tsconfig.json") : {},
     sourcefile: url,
     sourcemap: "inline",
     banner,
@@ -104,9 +104,6 @@ export async function loadAsBuilt(url, context, next) {
   });
   return made(code);
 }
-
-/** Without the mark that some editors begin a file with, as the build reads it. */
-const textOf = (path) => readFileSync(path, "utf8").replace(/^\ufeff/, "");
 
 /** The beginning of a module that says what it has named; it has no line of its own. */
 function naming(named) {

@@ -7,6 +7,7 @@ import re
 from collections.abc import Iterable, Mapping
 
 from shardloom_call import Call
+from shardloom_text_file import read_text_file
 
 #: The name and script of each migration, oldest first.
 Migrations = tuple[tuple[str, str], ...]
@@ -74,7 +75,7 @@ def _from_directory(path: str) -> Migrations:
     names = sorted(filter(_is_migration, os.listdir(path)), key=_sort_key)
     if not names:
         raise ValueError(f"{path} contains no .sql files: add one, such as 0001_init.sql")
-    _directories[path] = tuple((name, _read(os.path.join(path, name))) for name in names)
+    _directories[path] = tuple((name, read_text_file(os.path.join(path, name))) for name in names)
     return _directories[path]
 
 
@@ -87,13 +88,3 @@ def _sort_key(name: str) -> tuple[list[str | int], str]:
     """Compares numbers by value, so that `2_b.sql` precedes `10_a.sql`."""
     parts = re.split("([0-9]+)", name[: -len(".sql")])
     return [int(part) if index % 2 else part for index, part in enumerate(parts)], name
-
-
-def _read(path: str) -> str:
-    with open(path, "rb") as file:
-        data = file.read()
-    try:
-        encoding = "utf-16" if data[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8"
-        return data.decode(encoding).removeprefix("\ufeff")
-    except UnicodeDecodeError as error:
-        raise ValueError(f"{path} is not UTF-8 (at byte {error.start}): save it as UTF-8") from None

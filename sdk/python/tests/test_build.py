@@ -45,6 +45,18 @@ class Building(unittest.TestCase):
                 handler.write_text(f"import asyncio\nfrom shardloom_guest import {modules}\nHandler = None")
                 self.assertEqual(world_of(handler), expected)
 
+    def test_source_is_decoded_as_python_does(self) -> None:
+        source = "IncomingHandler = 'Zürich'"
+        with tempfile.TemporaryDirectory() as project:
+            handler = Path(project, "handler.py")
+            for content in [source.encode("utf-8-sig"), f"# coding: latin-1\n{source}".encode("latin-1")]:
+                handler.write_bytes(content)
+                self.assertEqual(world_of(handler), "http-proxy-common")
+            for encoding in ["latin-1", "utf-16"]:
+                handler.write_text(source, encoding)
+                with self.assertRaisesRegex(SystemExit, r"(?i)handler\.py.*utf-8"):
+                    world_of(handler)
+
     def test_async_code_is_detected_inside_functions(self) -> None:
         for source, expected in [("def f(): pass", False), ("def f():\n    async def g(): pass", True)]:
             module = {"__name__": f"project_{expected}"}

@@ -2,7 +2,7 @@
 
 /// <reference types="node" />
 
-import { readFileSync, statSync } from "node:fs";
+import { statSync } from "node:fs";
 import { join } from "node:path";
 import { parseEnv } from "node:util";
 
@@ -15,13 +15,7 @@ const FILES = [".env.local", ".env"];
 /** @type {(path: string) => string} */
 function readEnvFile(path) {
   // A Python environment is often a directory with this name.
-  if (!statSync(path, { throwIfNoEntry: false })?.isFile()) return "";
-  try {
-    return readTextFile(path);
-  } catch {
-    // The other variables are not used, so their encoding must not fail the build.
-    return readFileSync(path, "latin1");
-  }
+  return statSync(path, { throwIfNoEntry: false })?.isFile() ? readTextFile(path) : "";
 }
 
 /** @param {string} root */
@@ -31,7 +25,7 @@ export function checkEnvironment(root) {
   for (const file of FILES) {
     if (environment !== undefined) break;
     // Node.js 20 misreads a variable that follows a line of spaces, so each line is parsed alone.
-    const lines = readEnvFile(join(root, file)).split("\n");
+    const lines = readEnvFile(join(root, file)).split(/[\r\n]/);
     environment = Object.assign({}, ...lines.map((line) => parseEnv(line.trim())))[VARIABLE];
     source = `${VARIABLE} in ${file}`;
   }
