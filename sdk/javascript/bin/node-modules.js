@@ -110,9 +110,18 @@ function facade(name) {
  */
 function isReplacedForBrowsers(directory, specifier) {
   const manifest = join(directory, "package.json");
-  const { name, browser } = existsSync(manifest) ? JSON.parse(new TextDecoder().decode(readFileSync(manifest))) : {};
+  const { name, browser } = existsSync(manifest) ? readManifest(manifest) : {};
   if (name !== undefined) return typeof browser === "object" && browser !== null && specifier in browser;
   return dirname(directory) !== directory && isReplacedForBrowsers(dirname(directory), specifier);
+}
+
+/** @param {string} path */
+function readManifest(path) {
+  try {
+    return JSON.parse(new TextDecoder().decode(readFileSync(path)));
+  } catch (cause) {
+    throw new Error(`${path} is not valid JSON in UTF-8: ${/** @type {Error} */ (cause).message}`, { cause });
+  }
 }
 
 /**

@@ -43,6 +43,18 @@ test("the project's settings can be in UTF-16", async (context) => {
   assert.equal(projectTimeout(project), "5m");
 });
 
+test("a package.json can have a byte order mark, and an invalid one is rejected by name", async (context) => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  context.after(() => rm(project, { recursive: true }));
+  await writeFile(join(project, "handler.js"), 'export { isAscii as handler } from "buffer";');
+  const build = async (manifest) => {
+    await writeFile(join(project, "package.json"), manifest);
+    return (await survey(join(project, "handler.js"), false)).code;
+  };
+  assert.match(await build('\ufeff{ "name": "shop" }'), /isAscii/);
+  await assert.rejects(build('{ "name": "shop", }'), /package\.json is not valid JSON/);
+});
+
 test("a file in another encoding is rejected by name", async (context) => {
   const project = await projectWith(context, Buffer.from(TEXT, "latin1"));
   await assert.rejects(project.build(), /seed\.sql is not valid UTF-8/);

@@ -2,13 +2,14 @@
 
 use std::path::Path;
 use std::process::Command;
+use std::thread;
 
 use anyhow::Result;
 
 use super::client_packages;
 use crate::suite::{Skips, Tier};
 use crate::wasm_target::{repository, succeeds};
-use crate::{javascript_guest, runner, sdk_files};
+use crate::{javascript_guest, parallel, runner, sdk_files};
 
 /// The guest SDK and the guests that are tested with it. They are outside the workspace, because guest
 /// authors copy them.
@@ -43,14 +44,19 @@ pub(super) fn javascript_sdk(tier: Tier) -> Result<Skips> {
     }
     let mut node = runner::command("node", "sdk/javascript")?;
     node.args(["--import", "./testing/register.js", "--test"]);
+    // By default, Node.js leaves a core unused, and so runs the files in series on two cores.
+    node.arg(format!("--test-concurrency={}", thread::available_parallelism()?));
     node.args(sdk_files::JAVASCRIPT.select(tier)?.iter().map(|name| format!("test/{name}")));
     runner::run(node)
 }
 
 pub(super) fn clients() -> Result<Skips> {
-    let mut skips = npm_run("sdk/client-javascript", "test", &[])?;
-    skips.extend(unittest("sdk/client-python", "tests", &client_packages::python_directory()?)?);
-    Ok(skips)
+    // Both mostly wait for timeouts and leases.
+    let (javascript, python) = parallel::join(
+        || npm_run("sdk/client-javascript", "test", &[]),
+        || unittest("sdk/client-python", "tests", &client_packages::python_directory()?),
+    )?;
+    Ok([javascript, python].concat())
 }
 
 pub(super) fn examples() -> Result<Skips> {
