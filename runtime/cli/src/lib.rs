@@ -35,6 +35,7 @@ mod prompt;
 mod refresh;
 mod request;
 mod row_file;
+pub mod sdk_files;
 mod shard_work;
 mod shell;
 mod slow_request;

@@ -16,9 +16,12 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 use shardloom::operate::rescue_token;
+use shardloom_cli::sdk_files::{self, FileSet, SdkFile};
 use shardloom_cli::{Command as Client, Global, client_error, output, terminal};
 use shardloom_cluster::ClusterError;
 use shardloom_store::EXIT_DAMAGED;
+
+static SDK_FILES: &[SdkFile] = include!(concat!(env!("OUT_DIR"), "/sdk_files.rs"));
 
 /// The package version, followed by the commit if `build.rs` found one.
 const VERSION: &str = env!("VERSION_WITH_COMMIT");
@@ -56,13 +59,14 @@ pub(crate) fn run() -> ExitCode {
     };
     let is_json = global.output().is_json();
     let result = match command {
+        Command::Compile => return shardloom_host::compile_child_main(),
+        _ if let Err(error) = sdk_files::provide(SDK_FILES) => Err(error),
         Command::Dev(dev) => dev.run(&global),
         Command::Node(node) => node.run(&global),
         Command::Health(health) => health.run(&global),
         Command::Repair(repair) => repair.run(&global),
         Command::Salvage(salvage) => salvage.run(&global),
         Command::Client(command) => run_client(*command, &global),
-        Command::Compile => return shardloom_host::compile_child_main(),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

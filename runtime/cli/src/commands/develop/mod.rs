@@ -1,7 +1,6 @@
 //! Commands that work on a local project or component.
 
 pub(super) mod build;
-mod embedded;
 pub(super) mod inspect;
 pub(super) mod new;
 pub(super) mod sdk;

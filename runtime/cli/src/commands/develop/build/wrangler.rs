@@ -8,11 +8,11 @@ use shardloom_api::text::decode;
 
 use super::fingerprint::BuildStatus;
 use super::javascript;
-use crate::commands::develop::embedded::TEMPLATES;
 use crate::commands::develop::new::write_file;
 use crate::commands::develop::sdk;
 use crate::deploy_options::DeployOptions;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind};
+use crate::sdk_files::{FileSet, contents};
 
 const CONFIG_FILES: [&str; 3] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
 const GENERATED_DIRECTORY: &str = ".shardloom/wrangler";
@@ -81,7 +81,7 @@ pub(crate) fn ensure_one_revision(generated: &Path) -> anyhow::Result<()> {
 fn write_sdk(generated: &Path) -> anyhow::Result<()> {
     let project = Project::new("wrangler-project", ProjectKind::Workload, Language::Javascript);
     let mut files = sdk::files(&project, false)?;
-    let package = TEMPLATES.iter().find(|(path, _)| *path == "javascript/package.json.in");
+    let package = contents(FileSet::Templates).find(|(path, _)| *path == "javascript/package.json.in");
     files.extend(package.map(|(_, text)| ("package.json".to_owned(), text.replace("{name}", &project.name))));
     files.insert(".gitignore".into(), "*\n".into());
     for (name, text) in files {

@@ -12,11 +12,11 @@ use serde_json::json;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::workload::StateScope;
 
-use super::embedded::{Files, WIT};
 use super::sdk::{self, PROGRAM_FILE, RECORD_FILE, SdkRecord};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind, check_name};
+use crate::sdk_files::{FileSet, Files, contents};
 use template::{README, Template, placement_files};
 
 /// The command that runs a workload during development.
@@ -187,7 +187,7 @@ fn write(directory: &Path, project: &Project, files: &Files) -> anyhow::Result<(
 
 /// Writes the WIT files to `directory`.
 pub(crate) fn write_wit_files(directory: &Path) -> anyhow::Result<()> {
-    WIT.iter().try_for_each(|(path, text)| write_file(&directory.join(path), text))
+    contents(FileSet::Wit).try_for_each(|(path, text)| write_file(&directory.join(path), text))
 }
 
 pub(super) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {

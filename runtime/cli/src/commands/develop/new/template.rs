@@ -9,10 +9,13 @@ use anyhow::bail;
 use clap::ValueEnum;
 use serde::Serialize;
 
-use crate::commands::develop::embedded::{EmbeddedFile, Files, TEMPLATES};
 use crate::project::{Language, ProjectKind};
+use crate::sdk_files::{FileSet, Files, contents};
 
 pub(super) const README: &str = "README.md";
+
+/// A file's path and its contents.
+type TemplateFile = (&'static str, &'static str);
 
 /// The starter application of a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ValueEnum)]
@@ -102,15 +105,15 @@ pub(super) fn placement_files(kind: ProjectKind, language: Language, name: &str)
 }
 
 /// Returns the files of a directory in `sdk/templates`, with paths relative to it.
-fn files_in(directory: &str) -> impl Iterator<Item = EmbeddedFile> + use<> {
+fn files_in(directory: &str) -> impl Iterator<Item = TemplateFile> + use<> {
     let prefix = format!("{directory}/");
-    TEMPLATES.iter().filter_map(move |&(path, text)| Some((path.strip_prefix(&prefix)?, text)))
+    contents(FileSet::Templates).filter_map(move |(path, text)| Some((path.strip_prefix(&prefix)?, text)))
 }
 
 /// Substitutes the project name in the README and in files that end in `.in`, and moves Rust sources to
 /// `src`. A later file replaces an earlier one with the same path.
-fn instantiate(files: impl Iterator<Item = EmbeddedFile>, name: &str) -> Files {
-    let instantiate_file = |(path, text): EmbeddedFile| match path.strip_suffix(".in") {
+fn instantiate(files: impl Iterator<Item = TemplateFile>, name: &str) -> Files {
+    let instantiate_file = |(path, text): TemplateFile| match path.strip_suffix(".in") {
         Some(path) => (path.to_owned(), text.replace("{name}", name)),
         None if path == README => (path.to_owned(), text.replace("{name}", name)),
         None if path.ends_with(".rs") && !path.contains('/') => (format!("src/{path}"), text.to_owned()),

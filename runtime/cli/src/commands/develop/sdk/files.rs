@@ -7,11 +7,8 @@ use std::collections::BTreeMap;
 
 use serde_json::value::RawValue;
 
-use crate::commands::develop::embedded::{
-    C, C_SHARD_FUNCTION, C_WEIGHER, EmbeddedFile, Files, GO, JAVASCRIPT, JAVASCRIPT_CLIENT, PYTHON,
-    PYTHON_PLACEMENT, RUST, WIT,
-};
 use crate::project::{Language, Project, ProjectKind};
+use crate::sdk_files::{FileSet, Files, contents};
 
 /// The directory of the SDK, for languages in which it is a separate package.
 pub(super) const SDK: &str = "shardloom-guest/";
@@ -28,41 +25,41 @@ pub(crate) fn files(project: &Project, is_plain_wasi: bool) -> anyhow::Result<Fi
     let mut files = Files::new();
     let is_workload = project.kind == ProjectKind::Workload;
     match project.language {
-        Language::Rust if !is_workload || is_plain_wasi => add(&mut files, "wit/", WIT),
+        Language::Rust if !is_workload || is_plain_wasi => add(&mut files, "wit/", FileSet::Wit),
         Language::Rust => {
-            add(&mut files, SDK, RUST);
+            add(&mut files, SDK, FileSet::Rust);
             add_program_path(&mut files, SDK);
-            add(&mut files, &format!("{SDK}wit/"), WIT);
+            add(&mut files, &format!("{SDK}wit/"), FileSet::Wit);
         }
         Language::Typescript | Language::Javascript => {
-            add(&mut files, SDK, JAVASCRIPT);
+            add(&mut files, SDK, FileSet::Javascript);
             add_program_path(&mut files, SDK);
             add_client(&mut files)?;
-            add(&mut files, "wit/", WIT);
+            add(&mut files, "wit/", FileSet::Wit);
         }
         Language::Python if !is_workload => {
-            add(&mut files, "", PYTHON_PLACEMENT);
+            add(&mut files, "", FileSet::PythonPlacement);
             if project.kind == ProjectKind::ShardFunction {
                 files.remove("shardloom_weigher.py");
             }
-            add(&mut files, "wit/", WIT);
+            add(&mut files, "wit/", FileSet::Wit);
         }
         Language::Python => {
-            add(&mut files, "", PYTHON);
+            add(&mut files, "", FileSet::Python);
             add_program_path(&mut files, "");
-            add(&mut files, "wit/", WIT);
+            add(&mut files, "wit/", FileSet::Wit);
         }
         Language::C => {
             let headers = match project.kind {
-                ProjectKind::Workload => C,
-                ProjectKind::ShardFunction => C_SHARD_FUNCTION,
-                ProjectKind::Weigher => C_WEIGHER,
+                ProjectKind::Workload => FileSet::C,
+                ProjectKind::ShardFunction => FileSet::CShardFunction,
+                ProjectKind::Weigher => FileSet::CWeigher,
             };
             add(&mut files, "", headers);
-            add(&mut files, "wit/", WIT);
+            add(&mut files, "wit/", FileSet::Wit);
         }
         Language::Go => {
-            add(&mut files, SDK, GO);
+            add(&mut files, SDK, FileSet::Go);
             add_program_path(&mut files, SDK);
         }
     }
@@ -70,8 +67,8 @@ pub(crate) fn files(project: &Project, is_plain_wasi: bool) -> anyhow::Result<Fi
 }
 
 /// Adds files verbatim. `prefix` is empty or ends with a slash.
-fn add(files: &mut Files, prefix: &str, embedded_files: &[EmbeddedFile]) {
-    files.extend(embedded_files.iter().map(|(path, text)| (format!("{prefix}{path}"), (*text).to_owned())));
+fn add(files: &mut Files, prefix: &str, set: FileSet) {
+    files.extend(contents(set).map(|(path, text)| (format!("{prefix}{path}"), text.to_owned())));
 }
 
 fn add_program_path(files: &mut Files, prefix: &str) {
@@ -82,7 +79,7 @@ fn add_program_path(files: &mut Files, prefix: &str) {
 
 /// Adds the JavaScript client without the dependencies of its tests, which npm would install.
 fn add_client(files: &mut Files) -> anyhow::Result<()> {
-    add(files, CLIENT, JAVASCRIPT_CLIENT);
+    add(files, CLIENT, FileSet::JavascriptClient);
     if let Some(manifest) = files.get_mut(&format!("{CLIENT}package.json")) {
         // Raw values keep the order of the conditions in `exports`, which is significant.
         let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(manifest)?;

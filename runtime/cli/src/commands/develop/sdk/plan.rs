@@ -11,8 +11,8 @@ use serde::Serialize;
 
 use super::files::{CLIENT, PROGRAM_FILE, SDK, files};
 use super::record::{RECORD_FILE, SdkRecord, digest};
-use crate::commands::develop::embedded::Files;
 use crate::project::Project;
+use crate::sdk_files::Files;
 use crate::source;
 
 /// The changes that bring a copy up to date. All paths are relative to the project.

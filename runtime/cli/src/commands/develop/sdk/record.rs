@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
 use super::files::PROGRAM_FILE;
-use crate::commands::develop::embedded::Files;
+use crate::sdk_files::Files;
 
 /// The file that holds the record. It belongs in version control, like the copy of the SDK.
 pub(crate) const RECORD_FILE: &str = ".shardloom-sdk.json";

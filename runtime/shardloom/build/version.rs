@@ -1,4 +1,4 @@
-//! Determines the text of `--version`. Only this crate embeds the commit, so a new commit rebuilds no other.
+//! Determines the text of `--version`.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,8 +9,7 @@ const GIT_DIR: &str = "../../.git";
 /// The number of digits shown. Git's own abbreviation varies between clones.
 const COMMIT_DIGITS: usize = 8;
 
-fn main() {
-    rerun_if_changed(Path::new("build.rs"));
+pub(crate) fn embed() {
     watch_head();
     let suffix = commit().map(|commit| format!(" ({commit})")).unwrap_or_default();
     println!("cargo::rustc-env=VERSION_WITH_COMMIT={}{suffix}", env!("CARGO_PKG_VERSION"));
