@@ -8,9 +8,6 @@ use crate::test::{SDK_MANIFESTS, SDK_TARGET};
 use crate::wasm_target::repository;
 use crate::{cargo_tool, lint, parallel, step};
 
-/// Runs clippy on the targets that cargo's arguments select, and fails on any warning.
-type Clippy = fn(&[&str]) -> Result<()>;
-
 /// Check formatting, lints, documentation, dependencies and tidiness.
 #[derive(Args)]
 pub(crate) struct Check {
@@ -20,7 +17,7 @@ pub(crate) struct Check {
     /// Check only Python, JavaScript, TypeScript and Go files.
     #[arg(long)]
     scripts: bool,
-    /// Reuse the tests' compiled dependencies, and omit rustdoc and `tests/tidy`. For use after the tests.
+    /// Omit rustdoc, `tests/tidy` and the code that only builds without failpoints contain.
     #[arg(long, conflicts_with_all = ["advisories", "scripts"])]
     ci: bool,
 }
@@ -33,18 +30,20 @@ impl Check {
         if self.scripts {
             return lint::run();
         }
-        if self.ci { lint_sources(clippy_on_test_build) } else { all() }
+        if self.ci { lint_sources() } else { all() }
     }
 }
 
 /// Runs every check except `--advisories`.
 pub fn all() -> Result<()> {
-    lint_sources(clippy)?;
+    lint_sources()?;
+    // Test targets enable the `failpoints` feature, so only this run checks the code that users build.
+    clippy_on_test_build(&["--workspace"])?;
     step::cargo(["test", "--locked", "--package", "shardloom-tidy"]).run()?;
     step::cargo(["doc", "--workspace", "--no-deps", "--locked"]).env("RUSTDOCFLAGS", "-D warnings").run()
 }
 
-fn lint_sources(run_clippy: Clippy) -> Result<()> {
+fn lint_sources() -> Result<()> {
     install_components()?;
     check_formatting()?;
     let other_checks = || {
@@ -53,7 +52,12 @@ fn lint_sources(run_clippy: Clippy) -> Result<()> {
         // Advisories are excluded, because checking a commit must give the same result tomorrow.
         deny(&["bans", "licenses", "sources"])
     };
-    parallel::join(other_checks, || lint_workspace(run_clippy)).map(drop)
+    parallel::join(
+        // Report a failure immediately, because `join` waits for the much longer build of the dependencies.
+        || other_checks().inspect_err(|error| eprintln!("xtask: {error:#}")),
+        || clippy_on_test_build(&["--workspace", "--all-targets"]),
+    )
+    .map(drop)
 }
 
 fn check_formatting() -> Result<()> {
@@ -71,12 +75,6 @@ fn check_formatting() -> Result<()> {
     Ok(())
 }
 
-fn lint_workspace(run_clippy: Clippy) -> Result<()> {
-    run_clippy(&["--workspace", "--all-targets"])?;
-    // Test targets enable the `failpoints` feature, so only this run checks the code that users build.
-    run_clippy(&["--workspace"])
-}
-
 fn lint_rust_sdk() -> Result<()> {
     for manifest in SDK_MANIFESTS {
         clippy(&["--manifest-path", manifest, "--target-dir", SDK_TARGET, "--all-targets"])?;
@@ -88,9 +86,9 @@ fn clippy(arguments: &[&str]) -> Result<()> {
     step::cargo(["clippy", "--locked"].iter().chain(arguments).chain(&["--", "-D", "warnings"])).run()
 }
 
-/// Saves checking the dependencies, but lints every crate again on each run.
+/// Shares the compiled dependencies with the tests, but lints every crate again on each run.
 fn clippy_on_test_build(arguments: &[&str]) -> Result<()> {
-    step::cargo(["build", "--locked", "--profile", "test"].iter().chain(arguments))
+    step::cargo(["build", "--locked"].iter().chain(arguments))
         .env("RUSTC_WORKSPACE_WRAPPER", repository().join("xtask/lint/clippy-wrapper"))
         .run()
 }

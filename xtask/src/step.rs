@@ -70,16 +70,10 @@ impl CommandStep {
     }
 }
 
-/// Builds the `shardloom` binary as quickly as possible, and returns its path.
-pub(crate) fn build_unoptimised() -> Result<PathBuf> {
-    // The features of the whole workspace are those that this program's dependencies were built with.
-    build(&["--workspace", "--bin", "shardloom"]).map(|target| target.join("debug/shardloom"))
-}
-
 /// Builds a binary of the workspace exactly as the tests do, and returns its path.
 pub(crate) fn build_for_tests(name: &str) -> Result<PathBuf> {
     // With an example among the targets, cargo selects the same dependency features as for the tests.
-    let target = build(&["--profile", "test", "--workspace", "--bin", name, "--example", "count"])?;
+    let target = build(&["--workspace", "--bin", name, "--example", "count"])?;
     Ok(target.join("debug").join(name))
 }
 

@@ -28,7 +28,7 @@ use crate::{guests, step, wasm_target};
 /// The guest that is deployed, and its workload name.
 const WORKLOAD: &str = "word-count";
 const NODES: usize = 3;
-/// Few enough for an unoptimised build to fail over promptly.
+/// Few enough for a debug build to fail over promptly.
 const SHARDS: u32 = 16;
 /// The interval at which the stream's progress is polled.
 const POLL: Duration = Duration::from_millis(5);
@@ -50,7 +50,7 @@ impl Demo {
     pub(crate) fn run(self) -> Result<()> {
         let text = self.read_text()?;
         guests::build_one(&wasm_target::ensure()?, WORKLOAD)?;
-        artefacts::use_binary(step::build_unoptimised()?);
+        artefacts::use_binary(step::build_for_tests("shardloom")?);
 
         let is_interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
