@@ -60,8 +60,6 @@ pub struct TopLoad {
     pub keys: Option<Vec<TopKey>>,
     /// The owners that did not report. Their load is missing from all figures.
     pub missing_nodes: Vec<String>,
-    /// Whether the other nodes were not queried, because the cluster's upgrade has not finished.
-    pub upgrading: bool,
 }
 
 /// Moving averages over about ten seconds.

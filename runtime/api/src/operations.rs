@@ -71,7 +71,7 @@ string_enum! {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct OperationList {
-    /// The Raft log index at which the list was read. Null below format level 10.
+    /// The Raft log index at which the list was read.
     pub index: Option<u64>,
     /// The running operations, oldest first, followed by the ended ones, newest first.
     pub operations: Vec<AdminOperation>,

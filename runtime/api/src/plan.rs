@@ -86,7 +86,7 @@ pub struct Plan {
     pub resting: u32,
     /// The number of moves in progress.
     pub under_way: u32,
-    /// The allowed deviation from a node's fair share, in percent. Not reported by older nodes.
+    /// The allowed deviation from a node's fair share, in percent.
     pub balance_threshold: Option<u32>,
     /// The number of replicas to copy.
     pub copies: usize,

@@ -12,7 +12,7 @@ use crate::backup::Kept;
 use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Content, Endpoint, Verb};
 use crate::operations::Invocation;
-use crate::string_enum::{impl_enum_schema, string_enum};
+use crate::string_enum::string_enum;
 
 const PATH: &str = "/v1/admin/restore";
 
@@ -39,7 +39,7 @@ pub const PUT_METADATA: Endpoint<Which, Kept, Done> = Endpoint::new(
     "Upload a workload's metadata from the backup, unchanged",
 );
 /// Writes rows into a shard.
-pub const ROWS: Endpoint<Step, (), RestoredShard> = Endpoint::new(
+pub const ROWS: Endpoint<Which, (), RestoredShard> = Endpoint::new(
     Verb::Post,
     "/v1/admin/restore/shards/{shard}",
     Admin,
@@ -108,34 +108,6 @@ pub struct Restore {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub names: Option<Vec<String>>,
 }
-
-/// The restore that the rows belong to. Clients older than format level 4 send the backup digest instead, and
-/// begin and end each shard explicitly.
-#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
-#[serde(default, deny_unknown_fields)]
-pub struct Step {
-    /// The restore ID.
-    pub restore: Option<u64>,
-    /// The backup digest, as an alternative to `restore`.
-    #[schemars(with = "Option<String>")]
-    pub backup: Option<Digest>,
-    /// With `backup`, the step to perform.
-    pub step: Option<StepName>,
-}
-
-/// A step in restoring a shard.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "lowercase")]
-pub enum StepName {
-    /// Prepares the shard for its rows.
-    Begin,
-    /// Writes a batch of rows.
-    Rows,
-    /// Marks the shard's rows as complete.
-    End,
-}
-
-impl_enum_schema!(StepName, ["begin", "rows", "end"]);
 
 string_enum! {
     /// The progress of a shard's restore.

@@ -60,7 +60,7 @@ pub struct Status {
     pub replicas: u32,
     /// The number of replicas per shard that is possible with the current nodes.
     pub replicas_possible: Option<u32>,
-    /// The failures that the cluster can survive. Not reported by older builds.
+    /// The failures that the cluster can survive.
     pub fault_tolerance: Option<FaultTolerance>,
     /// Whether automatic rebalancing is on or paused.
     pub levelling: Levelling,

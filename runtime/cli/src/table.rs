@@ -1,5 +1,6 @@
 //! Text tables with aligned columns and no borders, so that `grep` and `awk` work on them. On a terminal,
-//! rows that are too wide wrap onto a continuation line.
+//! rows that are too wide wrap onto a continuation line. A table library would wrap within cells instead,
+//! which splits IDs and keys that users copy.
 
 use std::borrow::Cow;
 

@@ -16,7 +16,7 @@ use crate::discovery::responder::DiscoveryResponder;
 use crate::leadership::earlier_leaders;
 use crate::membership::admission::Admission;
 use crate::nodes::identity::LogStatus;
-use crate::nodes::join::{self, AttachRequest, JoinRejection, JoinResponse};
+use crate::nodes::join::{AttachRequest, JoinRejection, JoinResponse};
 use crate::nodes::peers::Peers;
 use crate::raft::{AckTracker, HeartbeatLedger, Raft, RaftServer};
 use crate::shards::shell::ShellMessage;
@@ -214,8 +214,7 @@ impl Services {
         let verdict: Result<(), JoinRejection> = if self.writer.leader() == Some(self.me) {
             let alive = self.boots.live_boot(sender);
             let request: AttachRequest = envelope::decode(MessageKind::Attach, body)?;
-            let send_vote =
-                request.logs == LogStatus::Lost && join::supports_vote_in_response(&request.member);
+            let send_vote = request.logs == LogStatus::Lost;
             // Raft membership and removals need a linearizable read, because another leader may have changed
             // them.
             let needs_fresh_read = request.logs == LogStatus::Lost || !self.admission.is_member(sender);

@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod cluster_join;
+mod floor;
 mod gossip;
 mod raft_group;
 mod recovery;
@@ -234,7 +235,7 @@ async fn assemble(
         net.set_identity(&first.install(&mut identity, &snapshots)?)?;
     }
     let member = local_member(options, node, state.disk);
-    recovery::ensure_snapshot(&wal, &snapshots, &mark, &identity, &peers).await?;
+    recovery::ensure_snapshot(&wal, &snapshots, &identity, &peers).await?;
     let log_end = raft_group::log_end(&wal).await?;
     become_reachable(options, &mut identity, &net, &peers, &snapshots, &member, (recovery.boot, log_end))
         .await?;
@@ -274,7 +275,6 @@ async fn assemble(
         group.pause.clone(),
         peers.clone(),
         observer.clone(),
-        group.applied.clone(),
         options.raft.clone(),
         voting_right.clone(),
     );
@@ -283,7 +283,7 @@ async fn assemble(
         state::link(&wal, state, state_options);
     let states = state.states.clone();
     let log_ends = LogEnds::new(me.disk, wal.clone(), state.db.clone());
-    let (shell_in, incoming) = mpsc::channel(INCOMING_MAX);
+    let (shell_in, mut incoming) = mpsc::channel(INCOMING_MAX);
     let server = Arc::new(OnceLock::new());
     net.serve(Arc::new(Dispatcher::new(Services {
         me: node,
@@ -320,6 +320,39 @@ async fn assemble(
     serving_table.init(shard_count);
     let gossip = start_gossip(options, cluster, node, recovery.boot, &identity, &group.applied).await?;
     let mut tasks = JoinSet::new();
+    // These tasks let the members find each other and elect a leader, which raises the level to the floor.
+    let raiser = LevelRaiser::new(node, group.raft.clone(), group.applied.clone(), group.builds.clone());
+    tasks.spawn(async move {
+        raiser.run().await;
+        Ok(())
+    });
+    let outdated_signal = group.outdated.clone();
+    tasks.spawn(async move { Err(outdated_signal.wait().await.into()) });
+    let (step_down_handle, data) = (step_down.clone(), options.data.clone());
+    tasks.spawn(async move {
+        step_down_handle.wait_for_stale_log().await;
+        Err(ClusterError::OldCopy { data })
+    });
+    let (applied, identity) = (group.applied.clone(), SharedIdentity::new(identity));
+    if let Some(awaited) = readmission {
+        let raft = group.raft.clone();
+        let candidacy =
+            ElectionGate::new(node, awaited, me.disk, raft, applied.clone(), identity.clone(), voting_right);
+        tasks.spawn(candidacy.run());
+    }
+    tasks.spawn(async move { Err(membership.run().await) });
+    let (greeter, credentials) = (gossip.prober(), applied.clone());
+    tasks.spawn(async move {
+        greeter.run(node, &credentials).await;
+        Ok(())
+    });
+    let addresses =
+        AddressTracker::new(applied, peers.clone(), tokens.clone(), watch, identity.clone(), &gossip);
+    tasks.spawn(addresses.run());
+    tokio::select! {
+        reached = floor::wait_for_floor(&mut group, &mut incoming) => reached?,
+        Some(Ok(Err(error))) = tasks.join_next() => return Err(error),
+    }
     let seals = Arc::new(Seals::read(&wal, shard_count)?);
     let snapshots = SnapshotSender {
         source: SnapshotSource {
@@ -376,36 +409,9 @@ async fn assemble(
         keeper.run().await;
         Ok(())
     });
-    let raiser = LevelRaiser::new(node, group.raft.clone(), group.applied.clone(), group.builds.clone());
-    tasks.spawn(async move {
-        raiser.run().await;
-        Ok(())
-    });
     tasks.spawn(group.quota.measure());
-    let outdated_signal = group.outdated.clone();
-    tasks.spawn(async move { Err(outdated_signal.wait().await.into()) });
-    let (step_down_handle, data) = (step_down.clone(), options.data.clone());
-    tasks.spawn(async move {
-        step_down_handle.wait_for_stale_log().await;
-        Err(ClusterError::OldCopy { data })
-    });
-    let (applied, identity) = (group.applied.clone(), SharedIdentity::new(identity));
-    if let Some(awaited) = readmission {
-        let raft = group.raft.clone();
-        let candidacy =
-            ElectionGate::new(node, awaited, me.disk, raft, applied.clone(), identity.clone(), voting_right);
-        tasks.spawn(candidacy.run());
-    }
-    let renewals = CertificateRenewer::new(node, applied.clone(), writer.clone(), net, identity.clone());
+    let renewals = CertificateRenewer::new(node, group.applied.clone(), writer.clone(), net, identity);
     tasks.spawn(renewals.run());
-    tasks.spawn(async move { Err(membership.run().await) });
-    let (greeter, credentials) = (gossip.prober(), applied.clone());
-    tasks.spawn(async move {
-        greeter.run(node, &credentials).await;
-        Ok(())
-    });
-    let addresses = AddressTracker::new(applied, peers.clone(), tokens.clone(), watch, identity, &gossip);
-    tasks.spawn(addresses.run());
     Ok(Cluster {
         me: node,
         cluster,

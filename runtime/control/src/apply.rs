@@ -6,7 +6,7 @@ use crate::admin_operations::Invocation;
 use crate::audit::AuditEntry;
 use crate::command::ControlCommand;
 use crate::events::Event;
-use crate::features;
+use crate::legacy;
 use crate::operation::ApplyContext;
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::{ChangedShards, ControlState};
@@ -63,7 +63,7 @@ impl ControlState {
             self.admin_operations.check_unlocked(name)?;
         }
         let outcome = command.operation().apply(self, context)?;
-        if active >= features::ACCESS_IN_LEASES && command.operation().changes_access() {
+        if active >= legacy::ACCESS_IN_LEASES && command.operation().changes_access() {
             self.shards.gate_leases_on(context.index);
         }
         Ok(outcome)

@@ -36,7 +36,7 @@ impl AbsenceReason {
     pub(crate) fn level(self) -> FormatLevel {
         match self {
             AbsenceReason::Silent | AbsenceReason::Leaving | AbsenceReason::Full => FormatLevel(1),
-            AbsenceReason::ComponentMissing => crate::features::MISSING_COMPONENTS,
+            AbsenceReason::ComponentMissing => crate::legacy::MISSING_COMPONENTS,
         }
     }
 }

@@ -1,6 +1,5 @@
 //! Format levels, which version the formats of logs, snapshots and messages. A cluster writes the formats of
-//! its active level, which is stored in the control state. `docs/operations/upgrades.md` lists the additions
-//! of each level.
+//! its active level, which is stored in the control state.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -11,14 +10,17 @@ use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::WorkloadSpec;
 
-/// A format level. A cluster is at [`LEVEL_MIN`] until its level is raised.
+/// A format level. Every control log starts at [`LEVEL_MIN`], and is raised by later entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct FormatLevel(pub u32);
 
 /// The newest level that this build can read. The build writes it once the cluster has reached that level.
-pub const LEVEL: FormatLevel = FormatLevel(11);
-/// The oldest level that this build reads.
+pub const LEVEL: FormatLevel = FormatLevel(12);
+/// The oldest level at which this build serves, which is that of the previous release. A leader raises a
+/// lower level at once, so only the readers of stored data know the levels below it.
+pub const LEVEL_FLOOR: FormatLevel = FormatLevel(11);
+/// The oldest level of stored data that this build reads.
 pub const LEVEL_MIN: FormatLevel = FormatLevel(1);
 
 /// The maximum size of a value, and of one call's writes, before values could be split into parts.

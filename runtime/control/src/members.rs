@@ -8,7 +8,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{NodeId, Replica, ShardId};
 
-use crate::features;
+use crate::legacy;
 use crate::level;
 use crate::member::{JoinCredentials, Member, MembershipState};
 use crate::outcome::ControlRejection;
@@ -121,7 +121,7 @@ impl ControlState {
         let draining_members =
             self.members.values().filter(|member| member.standing == MembershipState::Draining);
         for member in draining_members {
-            if self.level() >= features::STAYS_DRAINED
+            if self.level() >= legacy::STAYS_DRAINED
                 && self.committed_or_pending_replica_count(member.node) == 0
             {
                 changes.retain(|change| change.replicas.iter().all(|replica| replica.node != member.node));
@@ -139,7 +139,7 @@ impl ControlState {
                 && map.replicas(change.shard).any(|member_replica| member_replica == *replica)
         };
         let is_known = |replica: &Replica| is_member(replica.node) || is_assigned(replica);
-        self.level() < features::MEMBER_CHECKS
+        self.level() < legacy::MEMBER_CHECKS
             || (is_member(change.owner) && change.replicas.iter().all(is_known))
     }
 }

@@ -6,7 +6,7 @@ use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use crate::events::Event;
 use crate::exclusions::Labels;
-use crate::features;
+use crate::legacy;
 use crate::level::FormatLevel;
 use crate::operation::ApplyContext;
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -84,7 +84,7 @@ impl ControlState {
         name: &str,
         spec: &WorkloadSpec,
     ) -> Result<(), ControlRejection> {
-        if self.level() < features::UNIQUE_HOSTS {
+        if self.level() < legacy::UNIQUE_HOSTS {
             return Ok(());
         }
         let current_hosts = self.workloads.get(name).map(|own| &own.current.spec.hosts);
@@ -152,7 +152,7 @@ impl ControlState {
             return Err(ControlRejection::UnknownWorkload { name: name.to_owned() });
         };
         self.exclusions.set_required_labels(name, Labels::new());
-        if self.level() < features::STATES_PAUSE {
+        if self.level() < legacy::STATES_PAUSE {
             self.paused.remove(name);
         }
         self.retired.insert(name.to_owned(), workload.newest);
@@ -305,7 +305,7 @@ mod tests {
 
         let mut state = None;
         apply(&mut state, 1, ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
-        for level in 2..=features::UNIQUE_HOSTS.0 {
+        for level in 2..=legacy::UNIQUE_HOSTS.0 {
             let raise = RaiseLevel { level: FormatLevel(level), proven: vec![NodeId(1)] };
             apply(&mut state, level.into(), ControlCommand::RaiseLevel(raise)).unwrap();
         }

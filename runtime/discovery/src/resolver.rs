@@ -12,9 +12,6 @@ use tokio::time::timeout;
 use crate::lan::LanDiscovery;
 use crate::seed_source::SeedSource;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_discovery::places";
-
 /// Timeout for looking up one source. The lookup is repeated later.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(3);
 /// How often a node that has joined a cluster drains the announcements from the local network.
@@ -43,7 +40,7 @@ impl SeedResolver {
         let lan = sources.contains(&SeedSource::Lan).then(|| LanDiscovery::join(port, group));
         let lan = lan.and_then(|joined| {
             joined
-                .inspect_err(|error| tracing::warn!(target: LOG_TARGET, %error, "multicast DNS is unavailable on this machine"))
+                .inspect_err(|error| tracing::warn!(%error, "multicast DNS is unavailable on this machine"))
                 .ok()
         });
         SeedResolver { sources, port, lan }

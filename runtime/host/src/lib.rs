@@ -122,7 +122,4 @@ pub use stateless::NoState;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};
-pub use world::{
-    World, imports_calendar, imports_erasure, imports_expiry, imports_feed, imports_messages,
-    imports_queries, imports_timers, level_10_import, level_11_import, missing_imports, outgoing_http,
-};
+pub use world::{World, imports_messages, imports_queries, missing_imports, outgoing_http};

@@ -78,9 +78,6 @@ const TRANSACTION: &str = "shardloom:shard/transaction@0.1.";
 const RANGES: &str = "shardloom:shard/ranges@0.1.";
 const SQL: &str = "shardloom:shard/sql@0.1.";
 
-/// The imports that nodes have from format level 10.
-const LEVEL_10_IMPORTS: &[&str] = &[BINARY_FEED, CRYPTO, RANGES, SOCKETS, SQL, TRANSACTION];
-
 /// The export of a shard handler.
 const HANDLER: &str = "shardloom:shard/handler@0.1.";
 /// The export of a shard handler that awaits WASI 0.3 functions.
@@ -167,29 +164,9 @@ pub fn missing_imports(world: World, imports: &[String]) -> Vec<&str> {
     imports.iter().map(String::as_str).filter(|import| !world.is_granted(import)).collect()
 }
 
-/// Returns whether a component can set timers.
-pub fn imports_timers(imports: &[String]) -> bool {
-    imports.iter().any(|import| matches_pattern(TIMERS, import))
-}
-
-/// Returns whether a component can set calendar timers.
-pub fn imports_calendar(imports: &[String]) -> bool {
-    imports.iter().any(|import| matches_pattern(CALENDAR, import))
-}
-
 /// Returns whether a component can send messages.
 pub fn imports_messages(imports: &[String]) -> bool {
     imports.iter().any(|import| matches_pattern(MESSAGES, import))
-}
-
-/// Returns whether a component can write values with a TTL.
-pub fn imports_expiry(imports: &[String]) -> bool {
-    imports.iter().any(|import| matches_pattern(EXPIRY, import))
-}
-
-/// Returns whether a component can erase objects.
-pub fn imports_erasure(imports: &[String]) -> bool {
-    imports.iter().any(|import| matches_pattern(ERASURE, import))
 }
 
 /// Returns whether a component can query other objects.
@@ -197,29 +174,9 @@ pub fn imports_queries(imports: &[String]) -> bool {
     imports.iter().any(|import| matches_pattern(QUERIES, import))
 }
 
-/// Returns whether a component can publish events to subscribers.
-pub fn imports_feed(imports: &[String]) -> bool {
-    imports.iter().any(|import| matches_pattern(FEED, import))
-}
-
 /// Returns whether a component can use SQL.
 pub(crate) fn imports_sql(imports: &[String]) -> bool {
     imports.iter().any(|import| matches_pattern(SQL, import))
-}
-
-/// Returns an import that nodes below format level 10 do not give to this world.
-pub fn level_10_import(world: World, imports: &[String]) -> Option<&String> {
-    let http: &[&str] = if world == World::ShardHandler { &HTTP_GRANTS } else { &[] };
-    imports
-        .iter()
-        .find(|import| LEVEL_10_IMPORTS.iter().chain(http).any(|name| matches_pattern(name, import)))
-}
-
-/// Returns an import that nodes provide only since format level 11.
-pub fn level_11_import(imports: &[String]) -> Option<&String> {
-    imports
-        .iter()
-        .find(|import| [EPHEMERAL_FRAMES, TEXT].iter().any(|pattern| matches_pattern(pattern, import)))
 }
 
 /// Returns whether a component imports any part of WASI 0.3, which is asynchronous.
@@ -281,16 +238,6 @@ mod tests {
     }
 
     #[test]
-    fn range_scans_need_level_10() {
-        let imports = ["shardloom:shard/store@0.1.0", "shardloom:shard/ranges@0.1.0"].map(str::to_owned);
-        for world in [World::ShardHandler, World::HttpHandler] {
-            assert!(missing_imports(world, &imports).is_empty());
-            assert_eq!(level_10_import(world, &imports), Some(&imports[1]));
-            assert_eq!(level_10_import(world, &imports[..1]), None);
-        }
-    }
-
-    #[test]
     fn wasi_and_http_grants() {
         for import in ["wasi:cli/environment@0.2.3", "wasi:io/poll@0.2.0", "wasi:clocks/types@0.3.0"] {
             assert!(World::HttpHandler.is_granted(import), "{import}");
@@ -301,9 +248,6 @@ mod tests {
         for import in ["wasi:http/types@0.2.3", "wasi:http/client@0.3.0"] {
             assert!(World::HttpHandler.is_granted(import), "{import}");
             assert!(World::ShardHandler.is_granted(import), "{import}");
-            let imports = [import.to_owned()];
-            assert_eq!(level_10_import(World::ShardHandler, &imports), Some(&imports[0]));
-            assert_eq!(level_10_import(World::HttpHandler, &imports), None);
         }
         for import in [
             "wasi:nn/graph@0.2.0",

@@ -185,7 +185,7 @@ mod tests {
     fn call(key: &str) -> IdempotentCall {
         let headers = vec![(replies::HEADER.into(), "once".into())];
         let (key, method, body) = (key.into(), String::new(), Bytes::new());
-        IdempotentCall::from_request(&GuestRequest { key, method, headers, body, http: None }, 9).unwrap()
+        IdempotentCall::from_request(&GuestRequest { key, method, headers, body, http: None }).unwrap()
     }
 
     /// Gives a key rows of every kind, and more values than one step removes.

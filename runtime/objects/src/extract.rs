@@ -34,8 +34,6 @@ const PAGE_ROWS: usize = 500;
 /// The first number for in-flight messages that become pending. It sorts after the numbers of the backup's
 /// inbox. The owner renumbers all of them.
 const IN_FLIGHT_NUMBER_MIN: u64 = u64::MAX / 2;
-/// The format level from which owners accept shared rows.
-pub const SHARED_SINCE: u32 = 10;
 
 /// Whether a row is valid in the extract of the object `key`.
 pub fn is_valid_row(key: &str, row: &Bytes, value: &[u8]) -> bool {

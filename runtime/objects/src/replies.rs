@@ -77,10 +77,6 @@ const NAME_BYTES: usize = 16;
 const OWNER_BYTES: usize = 8;
 /// The size of a fingerprint's request half. The rest identifies the caller.
 const REQUEST_BYTES: usize = 8;
-/// The format level that introduced two-part fingerprints.
-const PARTS_SINCE: u32 = 4;
-/// The format level from which callers are identified by more than their credentials.
-const CALLERS_SINCE: u32 = 8;
 /// Keys of at least this length are considered unguessable. A UUID has 36 characters, or 32 without hyphens.
 const SECRET_KEY_BYTES: usize = 32;
 
@@ -90,7 +86,7 @@ pub struct IdempotentCall {
     name: [u8; NAME_BYTES],
     /// The fingerprint to write.
     fingerprint: [u8; NAME_BYTES],
-    /// The fingerprints that other format levels write for the same call.
+    /// The fingerprints that earlier format levels stored for the same call.
     other_fingerprints: [[u8; NAME_BYTES]; 2],
     /// A hash of the call's key.
     owner: [u8; OWNER_BYTES],
@@ -125,8 +121,8 @@ struct RecordNumbers {
 }
 
 impl IdempotentCall {
-    /// Identifies a call at the format level `formats`. Returns `None` if it has no idempotency key.
-    pub fn from_request(request: &GuestRequest, formats: u32) -> Option<IdempotentCall> {
+    /// Identifies a call. Returns `None` if it has no idempotency key.
+    pub fn from_request(request: &GuestRequest) -> Option<IdempotentCall> {
         let (_, key) = request.headers.iter().find(|(name, _)| name == HEADER)?;
         let name = digest(&[request.key.as_bytes(), key.as_bytes()]);
         let header_values = |name: &str| {
@@ -161,12 +157,8 @@ impl IdempotentCall {
         let (fingerprint, other_fingerprints) = if caller.starts_with(gateway::CALLER_PREFIX) {
             // The users of a gateway have no credentials that would tell them apart.
             (by_caller, [by_caller; 2])
-        } else if formats >= CALLERS_SINCE {
-            (by_caller, [by_credentials, legacy])
-        } else if formats >= PARTS_SINCE {
-            (by_credentials, [by_caller, legacy])
         } else {
-            (legacy, [by_credentials, by_caller])
+            (by_caller, [by_credentials, legacy])
         };
         Some(IdempotentCall { name, fingerprint, other_fingerprints, owner: owner(&request.key) })
     }
@@ -363,8 +355,7 @@ mod tests {
     fn call(key: &str) -> IdempotentCall {
         let headers = vec![(HEADER.to_owned(), key.to_owned())];
         let (key, method, body) = ("k".to_owned(), "add".to_owned(), Bytes::new());
-        IdempotentCall::from_request(&GuestRequest { key, method, headers, body, http: None }, CALLERS_SINCE)
-            .unwrap()
+        IdempotentCall::from_request(&GuestRequest { key, method, headers, body, http: None }).unwrap()
     }
 
     #[test]

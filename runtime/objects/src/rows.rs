@@ -75,27 +75,6 @@ impl RowKind {
     pub fn is_value(self) -> bool {
         matches!(self, RowKind::Value | RowKind::BucketValue | RowKind::ObjectValue)
     }
-
-    /// Returns the lowest format level that handles this kind correctly.
-    pub fn level(self) -> u32 {
-        match self {
-            RowKind::Value
-            | RowKind::BucketValue
-            | RowKind::Reply
-            | RowKind::ReplyOrder
-            | RowKind::ReplyCount
-            | RowKind::ReplyClock => 1,
-            RowKind::ObjectValue => 5,
-            RowKind::Timer | RowKind::TimerDue | RowKind::TimerDeadLetter => 6,
-            RowKind::MessagePending
-            | RowKind::MessageDeadLetter
-            | RowKind::MessageSent
-            | RowKind::MessageMark
-            | RowKind::MessageNumber
-            | RowKind::MessageRetained
-            | RowKind::Auxiliary => 7,
-        }
-    }
 }
 
 /// A kind of [`RowKind::Auxiliary`] row. The discriminant is the second byte of its key.
@@ -148,47 +127,23 @@ impl AuxiliaryKind {
 
 /// The prefix of [expiry watermarks](crate::expiry::ExpiryWatermark).
 pub(crate) const EXPIRY_WATERMARK: [u8; 2] = AuxiliaryKind::ExpiryWatermark.prefix();
-/// The format level that introduced expiry watermarks.
-pub const EXPIRY_WATERMARK_FORMAT_LEVEL: u32 = 9;
 /// The prefix of [erasure markers](crate::erasure).
 pub(crate) const ERASED: [u8; 2] = AuxiliaryKind::ErasureMarker.prefix();
-/// The format level that introduced erasure markers.
-pub const ERASED_SINCE: u32 = 9;
 /// The prefix of the heads of [feeds](crate::feed).
 pub const HEADS: [u8; 2] = AuxiliaryKind::FeedHead.prefix();
 /// The prefix of the event rows of feeds.
 pub const EVENTS: [u8; 2] = AuxiliaryKind::FeedEvents.prefix();
 /// The prefix of [socket](crate::sockets) rows.
 pub const WATCHED: [u8; 2] = AuxiliaryKind::Socket.prefix();
-/// The format level that introduced feeds, sockets and queries.
-pub const LIVE_SINCE: u32 = 9;
-/// The format level from which a feed retains its events by time, and events can be large.
-pub const FEED_LOG_SINCE: u32 = 10;
 /// The prefix of the rows of [staged restores](crate::staged_restore).
 pub const STAGED: [u8; 2] = AuxiliaryKind::StagedRestore.prefix();
 /// The exclusive upper bound of those rows.
 pub const STAGED_END: [u8; 2] = [STAGED[0], STAGED[1] + 1];
-/// The format level that introduced staged restores.
-pub const STAGED_SINCE: u32 = 10;
 
 /// The prefix of the coverage row and the heads of [history](crate::history).
 pub const HISTORY_HEADS: [u8; 2] = AuxiliaryKind::HistoryHead.prefix();
 /// The prefix of restore points and their images.
 pub(crate) const HISTORY_POINTS: [u8; 2] = AuxiliaryKind::HistoryPoint.prefix();
-/// The format level that introduced history.
-const HISTORY_SINCE: u32 = 11;
-
-/// Returns the lowest format level that handles a row correctly, or `None` for a row from a newer build.
-pub fn level(row: &[u8]) -> Option<u32> {
-    match row.first_chunk() {
-        Some(&EXPIRY_WATERMARK) => Some(EXPIRY_WATERMARK_FORMAT_LEVEL),
-        Some(&ERASED) => Some(ERASED_SINCE),
-        Some(&(HEADS | EVENTS | WATCHED)) => Some(LIVE_SINCE),
-        Some(&STAGED) => Some(STAGED_SINCE),
-        Some(&(HISTORY_HEADS | HISTORY_POINTS)) => Some(HISTORY_SINCE),
-        _ => RowKind::from_row(row).map(RowKind::level),
-    }
-}
 
 /// Returns the key of an object's [erasure marker](crate::erasure).
 pub(crate) fn erasure_marker_row(key: &str) -> Bytes {

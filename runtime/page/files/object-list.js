@@ -4,7 +4,7 @@ import { may, read } from "./api.js";
 import { cluster } from "./cluster.js";
 import { cell, fill, make, say, table } from "./dom.js";
 import { loader } from "./loader.js";
-import { objectWorkload, supportsSizesAndHistory } from "./object-support.js";
+import { objectWorkload } from "./object-support.js";
 import { pager } from "./pager.js";
 import { bytes, count, percent, segment } from "./words.js";
 
@@ -74,21 +74,19 @@ function listing(name, signal) {
    * @returns {Promise<string>}
    */
   async function showPage(until, target) {
-    const hasSizes = await supportsSizesAndHistory(until);
     // One extra object shows whether another page exists. The API's `next` is also set for a full last page.
-    const query = { prefix, after: cursors[target], limit: PAGE_OBJECTS + 1, sizes: hasSizes || undefined };
+    const query = { prefix, after: cursors[target], limit: PAGE_OBJECTS + 1, sizes: true };
     /** @type {Objects} */
     const page = await read(`/v1/workloads/${segment(name)}/objects`, { query, signal: until });
     const keys = page.objects.slice(0, PAGE_OBJECTS);
     index = target;
     cursors[index + 1] = keys.at(-1);
     buttons.show(index, page.objects.length > keys.length || page.next !== null);
-    fill(rows, keys.length > 0 && objectTable(name, keys, hasSizes ? page.bytes : null));
+    fill(rows, keys.length > 0 && objectTable(name, keys, page.bytes));
     const incomplete = `This list may be incomplete: ${count(page.unknown_shards, "shard")} could not be read.`;
     say(warning, page.unknown_shards > 0 ? incomplete : "");
     if (keys.length === 0) return "No objects found.";
-    const summary = `${count(keys.length, "object")} on this page.`;
-    return hasSizes ? summary : `${summary} Sizes are available once the cluster upgrade is complete.`;
+    return `${count(keys.length, "object")} on this page.`;
   }
 
   const form = make(

@@ -69,9 +69,7 @@ function actionOf([topic, name, argument, flag]) {
  * @returns {{ label: string, href: string } | undefined}
  */
 function linkOf([topic, name, flag]) {
-  // Nodes of older releases suggest `--given-up`.
-  const isDeadLetters = flag === "--dead-letters" || flag === "--given-up";
-  if ((topic === "timers" || topic === "messages") && name && isDeadLetters) {
+  if ((topic === "timers" || topic === "messages") && name && flag === "--dead-letters") {
     return { label: `View dead letters for ${name}`, href: `#workloads/${segment(name)}` };
   }
   if (topic === "why" && name) return { label: `View shard ${name}`, href: `#map/${name}` };

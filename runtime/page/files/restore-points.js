@@ -5,7 +5,7 @@ import { commandLine } from "./command-line.js";
 import { command, prose } from "./doing.js";
 import { cell, fill, make, say, table } from "./dom.js";
 import { loader } from "./loader.js";
-import { objectWorkload, supportsSizesAndHistory } from "./object-support.js";
+import { objectWorkload } from "./object-support.js";
 import { paged } from "./pager.js";
 import { count, moment, segment, span } from "./words.js";
 
@@ -39,7 +39,6 @@ export function restorePoints(name, key, signal) {
    * @returns {Promise<string>}
    */
   async function showPoints(until) {
-    if (!(await supportsSizesAndHistory(until))) return "History is available once the cluster upgrade is complete.";
     /** @type {RestorePoints} */
     const history = await read(`/v1/workloads/${segment(name)}/history`, { query: { key }, signal: until });
     say(button, "Refresh");

@@ -30,8 +30,7 @@ pub struct Call {
     pub time_left_ms: u32,
     /// The guest's input. Shared with the router, which retains it for retries.
     pub request: Arc<GuestRequest>,
-    /// Limits when the owner may start this attempt. `None` below format level 10. Encoded ahead of the
-    /// enclosing request.
+    /// Limits when the owner may start this attempt. Encoded ahead of the enclosing request.
     #[serde(skip)]
     pub limit: Option<StartLimit>,
 }
@@ -136,7 +135,7 @@ pub enum CallReply {
         /// The epoch of the failure, or 0 if there is none.
         epoch: Epoch,
     },
-    /// The call did not run, because its key exceeded a call limit. Since format level 9.
+    /// The call did not run, because its key exceeded a call limit.
     Bounded {
         /// The message for the caller.
         detail: String,
@@ -145,12 +144,12 @@ pub enum CallReply {
         /// The owner's current epoch.
         epoch: Epoch,
     },
-    /// The node serves the shard, but the attempt's start limit is outdated. It did not run. Since level 10.
+    /// The node serves the shard, but the attempt's start limit is outdated. It did not run.
     Stale {
         /// The epoch that the next attempt must name.
         epoch: Epoch,
     },
-    /// The call started, but was aborted and its writes were discarded. Since format level 10.
+    /// The call started, but was aborted and its writes were discarded.
     Aborted,
 }
 

@@ -17,7 +17,7 @@ pub enum Credentials {
     Token(Digest),
     /// A JSON Web Token that the receiving node has verified.
     Issued(VerifiedClaims),
-    /// A gateway on the receiving node. Since format level 11.
+    /// A gateway on the receiving node.
     Gateway(GatewayCaller),
 }
 

@@ -62,11 +62,9 @@ pub enum MessageKind {
     /// A request from one node's server to another's, such as a forwarded call.
     Server = 34,
     ServerReply = 35,
-    /// A [`MessageKind::Server`] request that holds a call, preceded by the call's start limit. Since format
-    /// level 10.
+    /// A [`MessageKind::Server`] request that holds a call, preceded by the call's start limit.
     Attempt = 36,
-    /// A [`MessageKind::ServerReply`] to an attempt, preceded by a reading of the owner's clock. Since format
-    /// level 10.
+    /// A [`MessageKind::ServerReply`] to an attempt, preceded by a reading of the owner's clock.
     AttemptReply = 37,
 }
 

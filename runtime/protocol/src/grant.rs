@@ -25,9 +25,9 @@ pub enum Grant {
     },
     /// Messages to the keys of another workload.
     Call { workload: String },
-    /// Queries to the keys of another workload. Since format level 9.
+    /// Queries to the keys of another workload.
     Ask { workload: String },
-    /// A gateway's calls to a workload. Since format level 11.
+    /// A gateway's calls to a workload.
     Invoke { workload: String },
 }
 

@@ -1,4 +1,4 @@
-//! Requests for an object's restore points and earlier states. Since format level 11.
+//! Requests for an object's restore points and earlier states.
 
 use bytes::Bytes;
 use schemars::JsonSchema;

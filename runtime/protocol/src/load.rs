@@ -1,4 +1,4 @@
-//! The load reports that owners send to weighers and operators. Since format level 10.
+//! The load reports that owners send to weighers and operators.
 
 use std::iter::Sum;
 use std::ops::Add;

@@ -117,7 +117,7 @@ pub struct MessageAlert {
     pub is_missing: bool,
 }
 
-/// Messages that cannot be delivered although their receiver is deployed. Since format level 9.
+/// Messages that cannot be delivered although their receiver is deployed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockedMessages {
     /// The sending workload.

@@ -1,4 +1,4 @@
-//! An operator's request to try or apply an object's pending SQL migrations. Since format level 11.
+//! An operator's request to try or apply an object's pending SQL migrations.
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};

@@ -32,7 +32,7 @@ pub struct ObjectEdit {
     pub changes: RowChanges,
 }
 
-/// A request of a staged restore, forwarded to the object's owner. Since format level 10.
+/// A request of a staged restore, forwarded to the object's owner.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreCall {
     /// The call that carries it. No guest runs.
@@ -74,9 +74,9 @@ pub enum CommitMode {
     /// Replaces only the SQL database, and fails unless it has this stamp.
     Database { stamp: u128 },
     /// Replaces only the values, the database and the timers. Fails unless the object's history has this ID
-    /// and, without `force`, has space for the replaced state. Since format level 11.
+    /// and, without `force`, has space for the replaced state.
     Rewind { history: u64, force: bool },
-    /// Like `Database`, but history records it as a migration. Since format level 11.
+    /// Like `Database`, but history records it as a migration.
     Migration { stamp: u128 },
 }
 
@@ -92,7 +92,7 @@ pub struct ObjectRowsRequest {
     pub after: Option<Vec<u8>>,
 }
 
-/// A request to list objects with their sizes. Since format level 11.
+/// A request to list objects with their sizes.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SizesRequest {
     pub page: ObjectsRequest,
@@ -109,7 +109,7 @@ pub enum SizeSubject {
     },
 }
 
-/// An operator's command for an object's owner. Its reply is encoded with postcard. Since format level 11.
+/// An operator's command for an object's owner. Its reply is encoded with postcard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ObjectCommand {
     Migrate(Box<MigrateCommand>),

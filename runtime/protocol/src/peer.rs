@@ -34,16 +34,18 @@ use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
 use crate::sql::{DatabasePart, ReadDatabase, SqlCall};
 use crate::timers::{ListedTimer, TimerAlert, TimerCall, TimersRequest};
-pub use crate::transfer::{
-    ReadShard, RestoreRows, RestoreShard, RestoreStage, RestoreStep, ShardPart, TransferError,
-};
+pub use crate::transfer::{ReadShard, RestoreRows, ShardPart, TransferError};
 use crate::workload::WorkloadLimits;
+
+/// The payload of a variant that is no longer sent. Variants are encoded by position, so its place must stay
+/// occupied.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Retired {}
 
 /// A request from one server to another.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerRequest {
-    /// Runs a call on the shard's owner.
-    Call(Call),
+    RetiredCall(Retired),
     /// Fetches a component, if the receiver has it.
     Component(Digest),
     /// Asks the receiver to fetch, compile and instantiate a component, and to report the result.
@@ -62,8 +64,7 @@ pub enum PeerRequest {
     Serving,
     /// Fetches the next part of a shard's current state from its owner.
     ReadShard(ReadShard),
-    /// Runs a step of a shard's restore on its owner.
-    RestoreShard(RestoreShard),
+    RetiredRestoreShard(Retired),
     /// Fetches the tails of the receiver's logs of these shards.
     LogEnds(Vec<ShardId>),
     /// Runs a shard function on these keys.
@@ -77,8 +78,7 @@ pub enum PeerRequest {
     StateSizes(String),
     /// Lists the shard functions that have recently failed on the receiver.
     FunctionAlarms,
-    /// Removes an undeployed workload's state from the shards that the receiver serves.
-    EraseState(String),
+    RetiredEraseState(Retired),
     /// Asks the leader to preview a plan.
     Plan(PreviewRequest),
     /// Asks the leader to execute a plan.
@@ -88,7 +88,6 @@ pub enum PeerRequest {
     /// Lists the problems that the receiver sees and that do not resolve by themselves.
     Healing,
     /// Removes the state that a workload stored before its deletion, on the shards that the receiver serves.
-    /// Since format level 3.
     DeleteState {
         /// The workload's name.
         name: String,
@@ -99,14 +98,13 @@ pub enum PeerRequest {
     RestoreRows(RestoreRows),
     /// Reads the receiver's wall clock.
     WallClock,
-    /// Lists a workload's objects on the shards that the receiver serves. Since format level 5.
+    /// Lists a workload's objects on the shards that the receiver serves.
     Objects(ObjectsRequest),
-    /// Reads an object's rows on the shard's owner. Since format level 5.
+    /// Reads an object's rows on the shard's owner.
     ObjectRows(ObjectRowsRequest),
-    /// Changes an object's state as a call would, on the shard's owner. Gets a call's reply. Since format
-    /// level 5.
+    /// Changes an object's state as a call would, on the shard's owner. Gets a call's reply.
     EditObject(Box<ObjectEdit>),
-    /// Informs the leader that this node cannot run the deployed workloads yet. Older builds reject it.
+    /// Informs the leader that this node cannot run the deployed workloads yet.
     Compiling(NodeId),
     /// Fires or removes a timer, on the shard's owner. Gets a call's reply.
     Timer(Box<TimerCall>),
@@ -116,8 +114,7 @@ pub enum PeerRequest {
     TimerAlerts,
     /// Delivers messages to the shard's owner. Gets a call's reply.
     Deliver(Box<DeliveryCall>),
-    /// Stores a client's call as a message, on the shard's owner. Gets a call's reply.
-    Send(Call),
+    RetiredSend(Retired),
     /// Retries or deletes a message, on the shard's owner. Gets a call's reply.
     Message(Box<MessageCall>),
     /// Lists the messages for a workload on the shards that the receiver serves.
@@ -126,71 +123,73 @@ pub enum PeerRequest {
     SentStatus(SentStatusRequest),
     /// Lists the message problems that need an operator, on the shards that the receiver serves.
     MessageAlerts,
-    /// Stores these encryption keys for secrets. Since format level 8.
+    /// Stores these encryption keys for secrets.
     StoreKeys(Vec<SecretKey>),
-    /// Fetches these encryption keys, if the receiver has them. Since format level 8.
+    /// Fetches these encryption keys, if the receiver has them.
     Keys(Vec<u64>),
-    /// Reports the sender's usage of key limits. Since format level 8.
+    /// Reports the sender's usage of key limits.
     KeyUsage(Vec<KeyUsage>),
-    /// Runs a client's call on the shard's owner, if its credentials permit it. Gets a call's reply. Since
-    /// format level 9.
+    /// Runs a client's call on the shard's owner, if its credentials permit it. Gets a call's reply.
     ClientCall(Box<ClientCall>),
-    /// Like `Send`, if the client's credentials permit it. Since format level 9.
+    /// Like `ClientCall`, but stores the call as a message.
     ClientSend(Box<ClientCall>),
-    /// Lists the receiver's outgoing messages that cannot be delivered. Since format level 9.
+    /// Lists the receiver's outgoing messages that cannot be delivered.
     BlockedMessages,
-    /// Erases the call's object, on the shard's owner. Gets a call's reply. Since format level 9.
+    /// Erases the call's object, on the shard's owner. Gets a call's reply.
     Erase(Call),
-    /// Replaces all of an object's rows, on the shard's owner. Gets a call's reply. Since format level 9.
+    /// Replaces all of an object's rows, on the shard's owner. Gets a call's reply.
     Replace(Box<ObjectEdit>),
-    /// Finds each workload's fullest shard among those that the receiver serves. Since format level 9.
+    /// Finds each workload's fullest shard among those that the receiver serves.
     FullestShards,
-    /// Relays a call to a node that the sender cannot reach. Gets a call's reply. Since format level 9.
+    /// Relays a call to a node that the sender cannot reach. Gets a call's reply.
     Relay(Box<RelayRequest>),
-    /// A request about queries, feeds or sockets. Since format level 9.
+    /// A request about queries, feeds or sockets.
     Live(Box<LiveRequest>),
-    /// Counts the calls of this group that are in flight on the receiver. Since format level 10.
+    /// Counts the calls of this group that are in flight on the receiver.
     CallsInFlight(KeyGroup),
-    /// Reads the receiver's monotonic clock. Since format level 10.
+    /// Reads the receiver's monotonic clock.
     Clock,
-    /// Drops the failure lines and recent calls of these erased objects. Since format level 10.
+    /// Drops the failure lines and recent calls of these erased objects.
     ForgetObjects(Vec<ObjectName>),
-    /// Runs a new shard function on the keys that these shards store. Since format level 10.
+    /// Runs a new shard function on the keys that these shards store.
     CompareFunction(Box<ComparisonRequest>),
-    /// Like `Loads`, with reads and writes apart and with up to this many workloads per shard. Since format
-    /// level 10.
-    LoadReports { workloads_max: u32 },
-    /// Fetches the busiest workloads, shards and keys of the receiver. Since format level 10.
+    /// Like `Loads`, with reads and writes apart and with up to this many workloads per shard.
+    LoadReports {
+        workloads_max: u32,
+    },
+    /// Fetches the busiest workloads, shards and keys of the receiver.
     LoadSummary(SummaryRequest),
-    /// Like `ObjectRows`, in descending order. Since format level 10.
+    /// Like `ObjectRows`, in descending order.
     ObjectRowsReverse(ObjectRowsRequest),
-    /// Lists the deployed workloads that the receiver cannot run. Since format level 10.
+    /// Lists the deployed workloads that the receiver cannot run.
     MissingComponents,
-    /// Asks the leader for the progress of all moves. Since format level 10.
+    /// Asks the leader for the progress of all moves.
     MoveProgress,
-    /// Lists the shards whose state is damaged on the receiver's disk. Since format level 10.
+    /// Lists the shards whose state is damaged on the receiver's disk.
     DamagedShards,
-    /// Runs an operator's SQL statement, on the shard's owner. Gets a call's reply. Since format level 10.
+    /// Runs an operator's SQL statement, on the shard's owner. Gets a call's reply.
     Sql(Box<SqlCall>),
-    /// Fetches the next part of an object's database from the shard's owner. Since format level 10.
+    /// Fetches the next part of an object's database from the shard's owner.
     ReadDatabase(ReadDatabase),
-    /// Runs a request of an object's staged restore, on the shard's owner. Gets a call's reply. Since format
-    /// level 10.
+    /// Runs a request of an object's staged restore, on the shard's owner. Gets a call's reply.
     RestoreObject(Box<RestoreCall>),
     /// Waits until the node has applied this control log entry, and has committed the writes that it accepted
-    /// before. The reply lists the shards for which that holds. Since format level 11.
+    /// before. The reply lists the shards for which that holds.
     SettleWrites(u64),
-    /// Fetches a random number that identifies a shard's contents at a log position. Since format level 11.
-    ContentTag { shard: ShardId, tail: Tail },
-    /// Opens a tunnel that carries one HTTP request to the admin API. Since format level 11.
+    /// Fetches a random number that identifies a shard's contents at a log position.
+    ContentTag {
+        shard: ShardId,
+        tail: Tail,
+    },
+    /// Opens a tunnel that carries one HTTP request to the admin API.
     AdminApi,
-    /// Runs an admin's call, on the shard's owner. Gets a call's reply. Since format level 11.
+    /// Runs an admin's call, on the shard's owner. Gets a call's reply.
     AdminCall(Call),
-    /// Runs an operator's command, on the shard's owner. Gets a call's reply. Since format level 11.
+    /// Runs an operator's command, on the shard's owner. Gets a call's reply.
     ObjectCommand(Box<(Call, ObjectCommand)>),
-    /// Like `Objects`, with a size for each. Since format level 11.
+    /// Like `Objects`, with a size for each.
     ObjectSizes(SizesRequest),
-    /// Lists the workloads whose history was recently cut short by a limit. Since format level 11.
+    /// Lists the workloads whose history was recently cut short by a limit.
     HistoryLosses,
 }
 
@@ -214,16 +213,14 @@ pub enum PeerReply {
     /// The shards that the node serves under a live lease.
     Serving(Vec<ShardId>),
     ReadShard(Result<ShardPart, TransferError>),
-    /// The stage of the shard's restore.
-    RestoreShard(Result<RestoreStage, TransferError>),
+    RetiredRestoreShard(Retired),
     LogEnds(Result<LogEnds, TransferError>),
     /// Each key's shard, or `None` where the function failed. An error if the function could not be run.
     SampledShards(Result<Vec<Option<u32>>, String>),
     /// Bytes of keys and values on each shard that the node serves.
     StateSizes(Vec<(ShardId, u64)>),
     FunctionAlarms(Vec<FunctionAlarm>),
-    /// The number of rows removed, or the reason why some remain.
-    ErasedState(Result<u64, String>),
+    RetiredErasedState(Retired),
     Plan(Result<Box<PlanPreview>, PlanRejection>),
     /// The plan that is being executed.
     Order(Result<AcceptedPlan, PlanRejection>),
@@ -432,7 +429,7 @@ pub enum ComponentRole {
 pub struct ShardLoad {
     pub shard: ShardId,
     pub calls_per_second: f64,
-    /// CPU time in milliseconds per second. Builds before format level 10 report wall time.
+    /// CPU time in milliseconds per second.
     pub busy_ms_per_second: f64,
     /// The number of calls currently queued.
     pub queue_depth: u32,

@@ -16,9 +16,9 @@ pub enum TimerAction {
     RunNow,
     /// Deletes the timer.
     Drop,
-    /// Like `RunNow`, but only if its last run was dead-lettered. Since format level 9.
+    /// Like `RunNow`, but only if its last run was dead-lettered.
     RunGivenUp,
-    /// Like `Drop`, but only if it is dead-lettered and no longer scheduled. Since format level 9.
+    /// Like `Drop`, but only if it is dead-lettered and no longer scheduled.
     DropSetAside,
 }
 

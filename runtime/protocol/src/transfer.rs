@@ -4,8 +4,6 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::ShardId;
 
-use crate::digest::Digest;
-
 /// A request for the next part of a shard's state. The owner holds the remainder between requests. A lost
 /// part cannot be requested again.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -25,26 +23,6 @@ pub struct ShardPart {
     pub last: bool,
 }
 
-/// A request to run one step of a shard's restore.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoreShard {
-    pub shard: ShardId,
-    /// Identifies the backup by the SHA-256 of its manifest.
-    pub backup: Digest,
-    pub step: RestoreStep,
-}
-
-/// One step of a shard's restore.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RestoreStep {
-    /// Starts or resumes the restore.
-    Begin,
-    /// Writes these rows.
-    Rows(Bytes),
-    /// All rows are written.
-    End,
-}
-
 /// Rows of a backup for one shard.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreRows {
@@ -53,15 +31,6 @@ pub struct RestoreRows {
     pub restore: u64,
     /// The rows, in the format of [`shard_file`](crate::shard_file).
     pub rows: Bytes,
-}
-
-/// The stage of a shard's restore.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum RestoreStage {
-    /// Rows may be written.
-    Begun,
-    /// The restore has finished.
-    Ended,
 }
 
 /// The reason why a part of a shard's state was not sent or written.

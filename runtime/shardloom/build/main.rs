@@ -1,4 +1,5 @@
-//! Embeds what changes most often: the commit, and the SDKs. A change to either then rebuilds only this crate.
+//! Embeds what changes most often: the commit, and the SDKs. A change to either then rebuilds only this
+//! crate.
 
 mod sdk_files;
 #[path = "../../cli/src/sdk_files/sets.rs"]

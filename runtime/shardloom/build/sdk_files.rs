@@ -19,8 +19,8 @@ pub(crate) fn embed() -> io::Result<()> {
             let path = format!("/{directory}/{file}");
             let text = format!("include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {path:?}))");
             source.push_str(&format!("(FileSet::{set:?}, {file:?}, {text}),\n"));
-            // An SDK's directory is not watched as a whole, because installed packages and test runs change it.
-            // Python also writes `__pycache__` into every package that it imports. A new file in such a
+            // An SDK's directory is not watched as a whole, because installed packages and test runs change
+            // it. Python also writes `__pycache__` into every package that it imports. A new file in such a
             // directory is found once an existing file changes to import it.
             let subdirectory =
                 file.split_once('/').filter(|_| set.directory() != FileSet::Python.directory());

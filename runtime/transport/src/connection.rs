@@ -3,13 +3,11 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use quinn::crypto::rustls::HandshakeData;
 use quinn::{Connection, ConnectionError};
 
 use crate::class::TrafficClass;
-use crate::error::{Delivery, PeerTarget, TransportError};
+use crate::error::{Delivery, PeerTarget, TransportError, UNSUPPORTED_RELEASE};
 use crate::frame::{FrameError, FrameHeader, FrameKind};
-use crate::tls::{ALPN_WITH_CANCEL, ALPN_WITH_OFFERS};
 
 /// The application error codes sent when a QUIC connection is closed.
 pub(crate) mod close_code {
@@ -24,24 +22,13 @@ pub(crate) mod close_code {
     pub(crate) const RETIRED: VarInt = VarInt::from_u32(4);
 }
 
+/// The QUIC error for a handshake in which both ends have no protocol version in common (RFC 9001, 8.1).
+const NO_APPLICATION_PROTOCOL: u64 = 0x178;
+
 #[derive(Clone)]
 pub(crate) struct PeerConnection {
     pub(crate) connection: Connection,
     pub(crate) peer: PeerTarget,
-}
-
-/// Returns whether the peer understands cancel frames. Older builds would close the connection.
-pub(crate) fn supports_cancel(connection: &Connection) -> bool {
-    matches!(protocol(connection).as_deref(), Some(ALPN_WITH_CANCEL | ALPN_WITH_OFFERS))
-}
-
-/// Returns whether the peer understands offers. Older builds would close the connection.
-pub(crate) fn supports_offers(connection: &Connection) -> bool {
-    protocol(connection).as_deref() == Some(ALPN_WITH_OFFERS)
-}
-
-fn protocol(connection: &Connection) -> Option<Vec<u8>> {
-    connection.handshake_data()?.downcast::<HandshakeData>().ok()?.protocol
 }
 
 /// Closes a dialled connection once neither end uses it.
@@ -82,8 +69,12 @@ pub(crate) fn rejection_reason(error: &ConnectionError) -> Option<String> {
         }
         _ => return None,
     };
-    // RFC 9000, 20.1: 0x100 to 0x1ff are TLS alerts.
-    (0x100..0x200).contains(&code).then_some(reason)
+    match code {
+        NO_APPLICATION_PROTOCOL => Some(UNSUPPORTED_RELEASE.to_owned()),
+        // RFC 9000, 20.1: 0x100 to 0x1ff are TLS alerts.
+        0x100..0x200 => Some(reason),
+        _ => None,
+    }
 }
 
 /// Converts a reply frame to the caller's result.

@@ -7,6 +7,10 @@ use shardloom_sharding::ids::NodeId;
 
 use crate::class::TrafficClass;
 
+/// The reason for a handshake without a common protocol version. Only 0.1.0 lacks this build's.
+pub(crate) const UNSUPPORTED_RELEASE: &str = "the peer runs Shardloom 0.1.0, which this release cannot join: \
+    upgrade all nodes to 0.2.0 first, or take a backup and stop all nodes before you replace the binary";
+
 /// Whether the peer may have received a failed request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Delivery {
@@ -122,6 +126,12 @@ impl TransportError {
             | TransportError::Connect { .. }
             | TransportError::BackingOff { .. } => Delivery::NotSent,
         }
+    }
+
+    /// Returns whether the peer runs a release that is too old for this build. The error names the upgrade
+    /// step.
+    pub fn is_unsupported_release(&self) -> bool {
+        matches!(self, TransportError::Connect { reason, .. } if reason == UNSUPPORTED_RELEASE)
     }
 
     /// Returns whether the same message may succeed later.

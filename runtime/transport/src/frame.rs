@@ -7,8 +7,7 @@
 //!
 //! Type 0 is a shared stream: any number of frames in both directions, with replies in any order, matched by
 //! ID. Type 1 is a dedicated stream: one request and one reply. Type 2 is a tunnel: everything after the
-//! header belongs to the layer above. Builds before format level 8 do not support tunnels. Type 3 is an
-//! [offer](crate::offer), which carries nothing.
+//! header belongs to the layer above. Type 3 is an [offer](crate::offer), which carries nothing.
 //!
 //! A deadline is relative to the arrival of its frame, and only requests and one-way messages have one. TLS
 //! protects the bytes, so there is no checksum.

@@ -16,9 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, timeout_at};
 
 use crate::class::TrafficClass;
-use crate::connection::{
-    CloseGuard, PeerConnection, close_code, remaining_ms, reply_result, supports_cancel,
-};
+use crate::connection::{CloseGuard, PeerConnection, close_code, remaining_ms, reply_result};
 use crate::dedicated_stream::request_on_dedicated_stream;
 use crate::error::{Delivery, TransportError};
 use crate::frame::{FrameBatch, FrameError, FrameKind, StreamType, encode_stream_header};
@@ -53,8 +51,6 @@ pub(crate) struct PeerLink {
     pub(crate) conn: PeerConnection,
     /// The SHA-256 of the certificate that this node presented on the connection.
     pub(crate) fingerprint: [u8; 32],
-    /// Whether the peer understands cancel frames.
-    can_cancel: bool,
     origin: LinkOrigin,
     /// A channel with one receiver per open tunnel. It closes when the link is dropped.
     users: watch::Sender<()>,
@@ -146,11 +142,9 @@ impl PeerLink {
         options: Arc<PeerOptions>,
         threads: NodeThreads,
     ) -> PeerLink {
-        let can_cancel = supports_cancel(&conn.connection);
         PeerLink {
             conn,
             fingerprint,
-            can_cancel,
             origin,
             users: watch::Sender::new(()),
             shared: Default::default(),
@@ -179,7 +173,7 @@ impl PeerLink {
         let frame_id = Arc::new(AtomicU64::new(NOT_SENT));
         let waiter = ReplyWaiter { reply, frame_id: Arc::clone(&frame_id), _permit: permit };
         self.enqueue(class, OutgoingFrame { body, deadline, kind: OutgoingKind::Request(waiter) }).await?;
-        let queue = (class == TrafficClass::Requests && self.can_cancel).then(|| &self.queue(class).frames);
+        let queue = (class == TrafficClass::Requests).then(|| &self.queue(class).frames);
         let mut pending = PendingRequest { reply_rx, frame_id, queue, deadline };
         let result = timeout_at(deadline.into(), &mut pending.reply_rx).await;
         // The peer cancels the request itself at the deadline.

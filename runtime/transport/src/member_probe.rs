@@ -13,8 +13,9 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::ca::{ClusterCa, IdentityError};
+use crate::connection::rejection_reason;
 use crate::credentials::Credentials;
-use crate::error::TransportError;
+use crate::error::{PeerTarget, TransportError, UNSUPPORTED_RELEASE};
 use crate::identity::{NodeIdentity, NodeKey};
 use crate::name::parse_node_name;
 use crate::options::PeerOptions;
@@ -57,7 +58,17 @@ pub async fn detect_expected_member(
     while expected.is_none()
         && let Ok(Some(incoming)) = timeout_at(deadline, endpoint.accept()).await
     {
-        let Ok(mut pending_connection) = incoming.accept() else { continue };
+        let peer = incoming.remote_address();
+        let mut pending_connection = match incoming.accept() {
+            Ok(pending_connection) => pending_connection,
+            Err(error) => match rejection_reason(&error).filter(|reason| reason == UNSUPPORTED_RELEASE) {
+                // The handshake ends before it reveals which node the peer expects.
+                Some(reason) => {
+                    return Err(TransportError::Connect { node: PeerTarget::Any, address: peer, reason });
+                }
+                None => continue,
+            },
+        };
         let Ok(Ok(handshake)) = timeout_at(deadline, pending_connection.handshake_data()).await else {
             continue;
         };

@@ -12,9 +12,6 @@ use tokio_rustls::TlsConnector;
 
 use crate::pem::normalize;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_transport::outside";
-
 /// A client-side TLS stream over TCP.
 pub type ClientTlsStream = tokio_rustls::client::TlsStream<TcpStream>;
 
@@ -45,7 +42,7 @@ pub struct TrustStore(Arc<ClientConfig>);
 pub fn system_ca_certificates() -> Vec<Vec<u8>> {
     let load_result = rustls_native_certs::load_native_certs();
     for error in load_result.errors {
-        tracing::warn!(target: LOG_TARGET, %error, "cannot load a system CA certificate");
+        tracing::warn!(%error, "cannot load a system CA certificate");
     }
     load_result.certs.iter().map(|certificate| certificate.to_vec()).collect()
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
@@ -14,8 +14,8 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout_at;
 
 use crate::class::TrafficClass;
-use crate::connection::{CloseGuard, PeerConnection, close_code, rejection_reason, supports_offers};
-use crate::error::{Delivery, PeerTarget, TransportError};
+use crate::connection::{CloseGuard, PeerConnection, close_code, rejection_reason};
+use crate::error::{Delivery, PeerTarget, TransportError, UNSUPPORTED_RELEASE};
 use crate::link::{LinkOrigin, PeerLink, release};
 use crate::options::PeerOptions;
 use crate::threads::NodeThreads;
@@ -43,6 +43,8 @@ pub(crate) struct RemotePeer {
     pub(crate) node: NodeId,
     state: watch::Sender<ConnectionState>,
     dials: AtomicU64,
+    /// Whether the peer has been reported as running an unsupported release.
+    is_unsupported: AtomicBool,
     in_flight: [Arc<Semaphore>; TrafficClass::ALL.len()],
     tunnels: Arc<Semaphore>,
 }
@@ -97,6 +99,7 @@ impl RemotePeer {
             node,
             state: watch::Sender::new(ConnectionState::Idle),
             dials: AtomicU64::new(0),
+            is_unsupported: AtomicBool::new(false),
             in_flight,
             tunnels,
         }
@@ -277,6 +280,10 @@ impl RemotePeer {
                 }
             }
             Err(reason) => {
+                // Only an operator can resolve this, so it is logged as an error, once per peer.
+                if reason == UNSUPPORTED_RELEASE && !self.is_unsupported.swap(true, Ordering::Relaxed) {
+                    tracing::error!(node = %self.node, %address, "{reason}");
+                }
                 tracing::debug!(node = %self.node, %address, reason, "cannot connect to peer");
                 let error = TransportError::Connect { node: PeerTarget::Node(self.node), address, reason };
                 let down_state = self.down_state(&dialler.options, address, failures, error);
@@ -337,7 +344,7 @@ impl RemotePeer {
         );
         let peer = Arc::clone(self);
         let options = Arc::clone(&dialler.options);
-        let offer = dialler.offer.clone().filter(|_| supports_offers(&connection));
+        let offer = dialler.offer.clone();
         let task = async move {
             let share = async {
                 if let Some(offer) = offer {

@@ -16,9 +16,6 @@ use crate::peer::RemotePeers;
 use crate::threads::NodeThreads;
 use crate::tunnel::TUNNELS_MAX;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_transport::gate";
-
 /// The limit on concurrent handshakes. Further ones are rejected.
 pub(crate) const HANDSHAKES_MAX: usize = 512;
 /// The limit on concurrent tunnels from all peers: four times the per-peer limit.
@@ -104,7 +101,7 @@ impl ServerState {
             rejections.suppressed_count += 1;
             return;
         }
-        tracing::warn!(target: LOG_TARGET, %address, reason, others = rejections.suppressed_count, "rejected peer connection");
+        tracing::warn!(%address, reason, others = rejections.suppressed_count, "rejected peer connection");
         *rejections = RejectionLog { last_logged: Some(Instant::now()), suppressed_count: 0 };
     }
 }

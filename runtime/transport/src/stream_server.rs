@@ -25,9 +25,6 @@ use crate::reader::{FrameReadError, FrameReader};
 use crate::server_state::ServerState;
 use crate::turn::Phase;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_transport::serving";
-
 /// The maximum number of replies in one write.
 const REPLIES_PER_WRITE_MAX: usize = 256;
 /// The number of frames handled before replies are written, so that a peer that sends continuously still gets
@@ -190,10 +187,10 @@ impl SharedStream<'_> {
                 match timeout_at(stuck_at.into(), delivery).await {
                     Ok(Ok(())) => {}
                     Ok(Err(_)) => {
-                        tracing::error!(target: LOG_TARGET, class = %self.class, "the handler of a one-way message panicked")
+                        tracing::error!(class = %self.class, "the handler of a one-way message panicked")
                     }
                     Err(_) => {
-                        tracing::error!(target: LOG_TARGET, class = %self.class, "the handler of a one-way message is stuck")
+                        tracing::error!(class = %self.class, "the handler of a one-way message is stuck")
                     }
                 }
             }
@@ -238,7 +235,7 @@ impl SharedStream<'_> {
                 self.handlers.spawn_on(reply_future, calls.unwrap_or(threads.cluster()));
             }
             Err(_) => {
-                tracing::error!(target: LOG_TARGET, class = %self.class, "peer request handler panicked");
+                tracing::error!(class = %self.class, "peer request handler panicked");
                 self.queue_reply(ReplyFrame::empty(id, FrameKind::Failed));
             }
         }
@@ -357,7 +354,7 @@ async fn run_handler(handler_future: BoxFuture<'static, Bytes>, deadline: Instan
 }
 
 fn panic_reply() -> (FrameKind, Bytes) {
-    tracing::error!(target: LOG_TARGET, "peer request handler panicked");
+    tracing::error!("peer request handler panicked");
     (FrameKind::Failed, Bytes::new())
 }
 
@@ -366,7 +363,7 @@ fn panic_reply() -> (FrameKind, Bytes) {
 fn check_size(server: &ServerState, class: TrafficClass, reply: &mut ReplyFrame) {
     let bytes_max = server.options.limits(class).body_bytes_max;
     if reply.body.len() > bytes_max {
-        tracing::error!(target: LOG_TARGET, %class, bytes = reply.body.len(), bytes_max, "reply to peer request is too large");
+        tracing::error!(%class, bytes = reply.body.len(), bytes_max, "reply to peer request is too large");
         *reply = ReplyFrame::empty(reply.id, FrameKind::Failed);
     }
 }

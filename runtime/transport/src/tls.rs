@@ -33,14 +33,8 @@ use crate::name::{certificate_ids, join_name, node_name};
 use crate::token::JoinToken;
 
 /// The protocol name and version in the handshake, so that an incompatible node is rejected before it sends
-/// any data.
-const ALPN: &[u8] = b"shardloom/1";
-/// The protocol version that supports cancel frames.
-pub(crate) const ALPN_WITH_CANCEL: &[u8] = b"shardloom/1.1";
-/// The protocol version in which both ends can also [share a connection](crate::offer).
-pub(crate) const ALPN_WITH_OFFERS: &[u8] = b"shardloom/1.2";
-/// All versions, in order of preference.
-const ALPN_VERSIONS: [&[u8]; 3] = [ALPN_WITH_OFFERS, ALPN_WITH_CANCEL, ALPN];
+/// any data. Release 0.1.0, whose format levels are below the floor, knows only earlier versions.
+const ALPN: &[u8] = b"shardloom/1.2";
 
 /// Returns a fixed time within every certificate's validity period (January 2027), used instead of the wall
 /// clock. See `ca`.
@@ -88,7 +82,7 @@ pub(crate) fn member_server(
         .with_protocol_versions(&[&rustls::version::TLS13])?
         .with_client_cert_verifier(Arc::new(verifier))
         .with_cert_resolver(Arc::new(resolver));
-    config.alpn_protocols = ALPN_VERSIONS.map(<[u8]>::to_vec).into();
+    config.alpn_protocols = vec![ALPN.to_vec()];
     config.send_tls13_tickets = 0;
     config.max_early_data_size = 0;
     QuicServerConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
@@ -150,7 +144,7 @@ fn client_builder(
 }
 
 fn finish_client(mut config: ClientConfig) -> Result<QuicClientConfig, Error> {
-    config.alpn_protocols = ALPN_VERSIONS.map(<[u8]>::to_vec).into();
+    config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
     config.enable_early_data = false;
     QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))

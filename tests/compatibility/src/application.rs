@@ -6,12 +6,11 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use serde_json::json;
 use shardloom_harness::HttpClient;
-use shardloom_harness::cluster::Cluster;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::Reply;
 
 use crate::backup::pack_backup;
-use crate::nodes::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node, start_cluster};
 
 /// The subdirectory of a recording that holds this node. Builds before format level 11 have none.
 pub const APPLICATION: &str = "application";
@@ -21,7 +20,7 @@ const PASSWORD: &str = "correct horse";
 /// Creates and deploys the project with the binary under test, and saves the node and its backup in
 /// `destination`.
 pub(crate) fn record_application(destination: &Path) -> Result<()> {
-    let mut cluster = Cluster::start_with(single_node()?)?;
+    let mut cluster = start_cluster(single_node()?)?;
     let (cli, project) = (cluster.command_line(), cluster.directory().join("site"));
     cli.run(&["new", &project.to_string_lossy(), "--template=app"])?;
     let status = Command::new("npm").arg("install").current_dir(&project).status()?;

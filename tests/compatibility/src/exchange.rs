@@ -47,6 +47,13 @@ const REQUESTS: [(&str, &str, &str); 34] = [
 /// The OpenAPI description. Its fields are schemas, so they are not compared by value.
 const OPENAPI_PATH: &str = "/v1/openapi.json";
 
+/// The parts of that description that only the CLI of 0.1.0 and its nodes needed, and that later builds omit.
+const REMOVED_FROM_OPENAPI: [&str; 3] = [
+    ".components.schemas.StepName",
+    ".components.schemas.TopLoad.properties.upgrading",
+    ".paths./v1/admin/restore/shards/{shard}.post.parameters",
+];
+
 /// Fields whose values must not change.
 const STABLE_FIELDS: [&str; 13] = [
     "cluster_id",
@@ -120,6 +127,9 @@ fn compare(
         (Value::Object(before), Value::Object(now)) => {
             for (name, value) in before {
                 let path = format!("{path}.{name}");
+                if REMOVED_FROM_OPENAPI.contains(&path.as_str()) {
+                    continue;
+                }
                 // A workload's version is a number. A build's is a string, which changes with each release.
                 let is_build_version = name == "version" && value.is_string();
                 let is_stable = !is_build_version

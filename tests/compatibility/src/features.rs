@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
-use shardloom_harness::cluster::{Cluster, READY_TIMEOUT};
+use shardloom_harness::cluster::READY_TIMEOUT;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::http::call_path;
 use shardloom_harness::live::feed::{EventBlock, Feed};
@@ -13,7 +13,7 @@ use shardloom_harness::s3::S3Server;
 use shardloom_harness::{ClusterOptions, HttpClient, live, until};
 
 use crate::backup::{pack_backup, pack_bucket};
-use crate::nodes::{NODES, pack_nodes};
+use crate::nodes::{NODES, pack_nodes, start_cluster};
 
 /// The subdirectory of a recording that holds this cluster. Builds before format level 9 have none.
 pub const FEATURES: &str = "features";
@@ -31,7 +31,7 @@ const ZONES: [&str; 2] = ["UTC", "Europe/Berlin"];
 
 /// Builds the cluster with the binary under test, and saves its nodes and backups in `destination`.
 pub(crate) fn record_features(destination: &Path) -> Result<()> {
-    let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
+    let mut cluster = start_cluster(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     let object_scope = ["--state-scope", "object"];
     cluster.wait("format level 9", READY_TIMEOUT, |cluster| {
         cluster.deploy("conformance-rust", "calendar", &["--state-scope", "object", "--host-only", "trap"])

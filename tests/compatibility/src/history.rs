@@ -5,11 +5,10 @@ use std::path::Path;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use anyhow::{Result, ensure};
-use shardloom_harness::cluster::Cluster;
 use shardloom_harness::command_line::CommandLine;
 
 use crate::backup::pack_backup;
-use crate::nodes::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node, start_cluster};
 
 /// The subdirectory of a recording that holds this node. Builds before format level 11 have none.
 pub const HISTORY: &str = "history";
@@ -21,7 +20,7 @@ const SELECT: &str = "SELECT group_concat(item) FROM entries";
 
 /// Builds the node with the binary under test, and saves it and its backup in `destination`.
 pub(crate) fn record_history(destination: &Path) -> Result<()> {
-    let mut cluster = Cluster::start_with(single_node()?)?;
+    let mut cluster = start_cluster(single_node()?)?;
     let cli = cluster.command_line();
     let table = "--config=migration.0=CREATE TABLE entries(item TEXT)";
     cluster.deploy("sql", WORKLOAD, &["--state-scope=object", "--history=7d", table])?;

@@ -23,6 +23,13 @@ pub fn single_node() -> Result<ClusterOptions> {
     })
 }
 
+/// Starts a cluster to record. One of 0.2.0 reaches its format level a few seconds after startup.
+pub(crate) fn start_cluster(options: ClusterOptions) -> Result<Cluster> {
+    let cluster = Cluster::start_with(options)?;
+    cluster.wait_for_format_level()?;
+    Ok(cluster)
+}
+
 /// Stops the nodes and archives their data directories.
 pub(crate) fn pack_nodes(cluster: &mut Cluster, destination: &Path) -> Result<()> {
     for node in (0..cluster.size()).rev() {

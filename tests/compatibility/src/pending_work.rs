@@ -4,13 +4,13 @@
 use std::path::Path;
 
 use anyhow::{Result, ensure};
-use shardloom_harness::cluster::{Cluster, READY_TIMEOUT};
+use shardloom_harness::cluster::READY_TIMEOUT;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::s3::S3Server;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
 use crate::backup::{pack_backup, pack_bucket};
-use crate::nodes::{NODES, pack_nodes};
+use crate::nodes::{NODES, pack_nodes, start_cluster};
 
 /// The subdirectory of a recording that holds this cluster.
 /// Recordings from versions that predate messaging do not have it.
@@ -23,7 +23,7 @@ const OBJECT_SCOPE: [&str; 2] = ["--state-scope", "object"];
 
 /// Builds the cluster with the binary under test, and saves its nodes and backups in `destination`.
 pub(crate) fn record_pending_work(destination: &Path) -> Result<()> {
-    let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
+    let mut cluster = start_cluster(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     // This limit leaves space for one message per shard, so the others wait at their senders.
     let tiny_state = [&OBJECT_SCOPE[..], &["--limit", "state_bytes=1"]].concat();
     cluster.wait("the formats of messages", READY_TIMEOUT, |cluster| {

@@ -5,14 +5,13 @@ use std::path::Path;
 
 use anyhow::{Result, bail};
 use shardloom_harness::ClusterOptions;
-use shardloom_harness::cluster::Cluster;
 
 use crate::application::{APPLICATION, record_application};
 use crate::backup::pack_backup;
 use crate::exchange::collect_exchanges;
 use crate::features::{FEATURES, record_features};
 use crate::history::{HISTORY, record_history};
-use crate::nodes::{NODES, pack_nodes};
+use crate::nodes::{NODES, pack_nodes, start_cluster};
 use crate::pending_work::{PENDING_WORK, record_pending_work};
 use crate::sql::{SQL, record_sql};
 use crate::tables::{TABLES, record_tables};
@@ -61,7 +60,7 @@ pub fn record(cluster: &str, recording: &Path) -> Result<()> {
 /// Creates and populates a cluster with the binary under test, and saves its data, a backup and its replies
 /// in `destination`.
 fn record_base(destination: &Path) -> Result<()> {
-    let mut cluster = Cluster::start_with(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
+    let mut cluster = start_cluster(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     cluster.deploy("counter", WORKLOAD, &["--config", "tone=calm", "--limit", "deadline_ms=5000"])?;
     cluster.deploy("kv", "kv", &[])?;
     cluster.deploy("counter", "gone", &[])?;

@@ -7,12 +7,11 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::artefacts;
-use shardloom_harness::cluster::Cluster;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::s3::S3Server;
 
 use crate::backup::{pack_backup, pack_bucket};
-use crate::nodes::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node, start_cluster};
 use crate::tables::wait_for_flush;
 
 /// The subdirectory of a recording that holds this node. Builds before format level 10 have none.
@@ -68,7 +67,7 @@ const CONTENTS: [&str; 7] = [
 /// Builds the node with the binary under test, and saves it and its backups in `destination`.
 pub(crate) fn record_sql(destination: &Path) -> Result<()> {
     let server = S3Server::start()?;
-    let mut cluster = Cluster::start_with(single_node()?)?;
+    let mut cluster = start_cluster(single_node()?)?;
     let cli = cluster.command_line();
     // `--migrate` needs an existing database.
     deploy(&cli, &MIGRATIONS[..1])?;

@@ -11,7 +11,7 @@ use shardloom_harness::s3::S3Server;
 use shardloom_harness::until;
 
 use crate::backup::{back_up_to_bucket, pack_backup, pack_bucket};
-use crate::nodes::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node, start_cluster};
 
 /// The subdirectory of a recording that holds this node. Builds before format level 10 have none.
 pub const TABLES: &str = "tables";
@@ -49,7 +49,7 @@ pub fn table_rows() -> BTreeMap<String, String> {
 /// Builds the node with the binary under test, and saves it and its backups in `destination`.
 pub(crate) fn record_tables(destination: &Path) -> Result<()> {
     let server = S3Server::start()?;
-    let mut cluster = Cluster::start_with(single_node()?)?;
+    let mut cluster = start_cluster(single_node()?)?;
     cluster.deploy("scripted", WORKLOAD, &["--state-scope", "object"])?;
     let [all_rows, many_rows, few_rows] = STRIDES;
     write_round(&cluster, all_rows)?;

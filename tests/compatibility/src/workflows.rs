@@ -10,7 +10,7 @@ use shardloom_harness::s3::S3Server;
 use shardloom_harness::until;
 
 use crate::backup::{pack_backup, pack_bucket};
-use crate::nodes::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node, start_cluster};
 
 /// The subdirectory of a recording with the TypeScript runs, and the name of their component.
 pub const TYPESCRIPT_WORKFLOW: &str = "workflow-typescript";
@@ -38,7 +38,7 @@ const RUNS: [WaitingRun; 4] = [
 
 /// Starts the runs with the binary under test, and saves the node and its backups in `destination`.
 pub(crate) fn record_workflow(component: &str, destination: &Path) -> Result<()> {
-    let mut cluster = Cluster::start_with(single_node()?)?;
+    let mut cluster = start_cluster(single_node()?)?;
     cluster.deploy(component, WORKLOAD, &[])?;
     let cli = cluster.command_line();
     for WaitingRun { key, .. } in RUNS {

@@ -6,12 +6,12 @@ use std::path::Path;
 
 use anyhow::{Result, ensure};
 use serde_json::{Value, json};
-use shardloom_harness::cluster::{Cluster, READY_TIMEOUT};
+use shardloom_harness::cluster::READY_TIMEOUT;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::{HttpClient, artefacts, until};
 
 use crate::backup::pack_backup;
-use crate::nodes::{pack_nodes, single_node};
+use crate::nodes::{pack_nodes, single_node, start_cluster};
 
 /// The subdirectory of a recording that holds this node. Builds before format level 11 have none.
 pub const WRANGLER: &str = "wrangler";
@@ -19,7 +19,7 @@ const OBJECTS: &str = "notes-objects";
 
 /// Deploys the project with the binary under test, and saves the node and its backup in `destination`.
 pub(crate) fn record_wrangler(destination: &Path) -> Result<()> {
-    let mut cluster = Cluster::start_with(single_node()?)?;
+    let mut cluster = start_cluster(single_node()?)?;
     let (cli, project) = (cluster.command_line(), cluster.directory().join("notes"));
     fs::create_dir(&project)?;
     for file in fs::read_dir(artefacts::workspace().join("tests/compatibility/handlers/wrangler"))? {

@@ -9,16 +9,13 @@ use std::process::Command;
 use std::sync::{Mutex, OnceLock, PoisonError};
 
 use anyhow::{Context, Result, bail};
-use shardloom_control::level::LEVEL;
+use shardloom_control::level::{LEVEL, LEVEL_FLOOR};
 
 static SELECTED_BINARY: Mutex<Option<PathBuf>> = Mutex::new(None);
 static DEFAULT_BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
-static OLDER_BINARY: OnceLock<std::result::Result<PathBuf, String>> = OnceLock::new();
 
-/// The highest format level that [`older_binary`] reads, which is the level of the first release.
-pub const OLDER_LEVEL: u64 = 2;
 /// The highest format level that the latest release reads.
-pub const RELEASED_LEVEL: u64 = 10;
+pub const RELEASED_LEVEL: u64 = LEVEL_FLOOR.0 as u64;
 /// The highest format level that [`binary`] reads.
 pub const NEWEST_LEVEL: u64 = LEVEL.0 as u64;
 
@@ -35,45 +32,22 @@ pub fn binary() -> Result<PathBuf> {
     lookup.clone().map_err(anyhow::Error::msg)
 }
 
-/// Returns a binary with older formats: `SHARDLOOM_OLDER_BIN` if set, or else [`binary`] capped at
-/// [`OLDER_LEVEL`].
-pub fn older_binary() -> Result<PathBuf> {
-    let lookup = OLDER_BINARY.get_or_init(|| match std::env::var_os("SHARDLOOM_OLDER_BIN") {
-        Some(path) => Ok(path.into()),
-        None => binary_at_level(OLDER_LEVEL).map_err(|error| format!("{error:#}")),
-    });
-    lookup.clone().map_err(anyhow::Error::msg)
-}
-
-/// Returns a binary of the latest release: `SHARDLOOM_RELEASED_BIN` if set, or else [`binary`] capped at
-/// [`released_binary_level`].
+/// Returns a binary of the latest release: `SHARDLOOM_RELEASED_BIN` if set, or else a script that runs
+/// [`binary`] capped at [`RELEASED_LEVEL`].
 pub fn released_binary() -> Result<PathBuf> {
-    std::env::var_os("SHARDLOOM_RELEASED_BIN")
-        .map_or_else(|| binary_at_level(released_binary_level()), |path| Ok(path.into()))
-}
-
-/// Returns the highest format level that [`released_binary`] reads. A simulated release stays below
-/// [`NEWEST_LEVEL`], because an upgrade from it would otherwise be only a restart.
-pub fn released_binary_level() -> u64 {
-    match std::env::var_os("SHARDLOOM_RELEASED_BIN") {
-        Some(_) => RELEASED_LEVEL,
-        None => RELEASED_LEVEL.min(NEWEST_LEVEL - 1),
+    if let Some(path) = std::env::var_os("SHARDLOOM_RELEASED_BIN") {
+        return Ok(path.into());
     }
-}
-
-/// Writes a wrapper script that runs the binary with its format level capped at `level`, and returns its
-/// path.
-pub fn binary_at_level(level: u64) -> Result<PathBuf> {
     let binary = binary()?;
     let directory = binary.parent().context("the binary has no parent directory")?;
     let script = format!(
-        "#!/bin/sh\nSHARDLOOM_FORMATS_MAX={level} exec \"$(dirname \"$0\")/{}\" \"$@\"\n",
+        "#!/bin/sh\nSHARDLOOM_FORMATS_MAX={RELEASED_LEVEL} exec \"$(dirname \"$0\")/{}\" \"$@\"\n",
         binary.file_name().context("the binary has no name")?.display()
     );
     let mut file = tempfile::NamedTempFile::new_in(directory)?;
     file.write_all(script.as_bytes())?;
     file.as_file().set_permissions(Permissions::from_mode(0o755))?;
-    let path = directory.join(format!("shardloom-level-{level}"));
+    let path = directory.join(format!("shardloom-level-{RELEASED_LEVEL}"));
     // The file is replaced atomically, so processes that are already running keep the old one.
     file.into_temp_path().persist(&path)?;
     Ok(path)

@@ -41,6 +41,10 @@ pub(super) const TESTS: &[&str] = &[
     "tables_survive_upgrade_and_restore",
     "sql_databases_match_their_migrations",
     "typescript_workflow_runs_finish",
+    "strict_workflow_runs_finish",
     "python_workflow_runs_finish",
+    "application_keeps_its_users",
+    "durable_object_keeps_its_state_and_alarm",
+    "history_and_fence_survive_upgrade",
     "rebuilt_workflows::typescript",
 ];

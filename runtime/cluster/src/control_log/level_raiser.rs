@@ -1,5 +1,5 @@
-//! Leader task that raises the cluster's format level once every member has confirmed support for a higher
-//! one.
+//! Leader task that raises the cluster's format level: to the floor at once, and beyond it once every member
+//! has confirmed its support.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,9 @@ use crate::control_log::builds::{BuildFetcher, MemberBuild};
 use crate::control_log::writer::with_timestamp;
 use crate::formats::highest;
 use crate::raft::{Raft, SharedAppliedState};
-use shardloom_control::level::FormatLevel;
+use shardloom_control::level::{FormatLevel, LEVEL_FLOOR};
 use shardloom_control::operations::RaiseLevel;
 use shardloom_control::{Author, ControlCommand};
-
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::control_log::raising";
 
 /// How often the leader checks whether the level can be raised. An operator who has just restarted the last
 /// node is waiting for it.
@@ -48,75 +45,65 @@ impl LevelRaiser {
     ///
     /// An entry in flight may still be applied.
     pub async fn run(self) {
-        let mut tick = tokio::time::interval(CHECK_INTERVAL);
-        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        loop {
-            tick.tick().await;
-            let is_leader = self.raft.metrics().borrow().state == ServerState::Leader;
-            let active = self.applied.read().level();
-            if is_leader
-                && active < highest()
+        let mut metrics = self.raft.metrics();
+        // A new leader knows the level and the members only once it has applied an entry of its own term.
+        while metrics
+            .wait_for(|metrics| {
+                metrics.state == ServerState::Leader
+                    && metrics.last_applied.is_some_and(|last| last.leader_id.term == metrics.current_term)
+            })
+            .await
+            .is_ok()
+        {
+            let active = self.applied.level();
+            if active < highest()
                 && tokio::time::timeout(RAISE_TIMEOUT, self.try_raise(active)).await.is_err()
             {
-                tracing::warn!(target: LOG_TARGET, "timed out raising the format level; retrying");
+                tracing::warn!("timed out raising the format level; retrying");
             }
+            tokio::time::sleep(CHECK_INTERVAL).await;
         }
+        // Raft has stopped, which another task reports.
+        std::future::pending().await
     }
 
     async fn try_raise(&self, active: FormatLevel) {
         let builds = self.builds.fetch_all().await;
-        let Some(level) = highest_common_level(builds.values()).filter(|level| *level > active) else {
+        let level = target_level(builds.values());
+        if level <= active {
             return;
-        };
+        }
         let proven_nodes = builds.into_keys().collect();
         let command =
             ControlCommand::RaiseLevel(RaiseLevel { level, proven: proven_nodes }).by(Author::Node(self.me));
         match self.raft.client_write(with_timestamp(command)).await.map(|response| response.data.outcome) {
-            Ok(Ok(_)) => {
-                tracing::info!(target: LOG_TARGET, %level, "raised the format level now that all nodes support it");
-            }
-            Ok(Err(rejection)) => {
-                tracing::info!(target: LOG_TARGET, refused = %rejection, "cannot raise the format level")
-            }
-            Err(error) => tracing::info!(target: LOG_TARGET, %error, "cannot raise the format level"),
+            Ok(Ok(_)) => tracing::info!(%level, "raised the format level"),
+            Ok(Err(rejection)) => tracing::info!(refused = %rejection, "cannot raise the format level"),
+            Err(error) => tracing::info!(%error, "cannot raise the format level"),
         }
     }
 }
 
-/// Returns the highest level that all of `builds` and this node support.
-fn highest_common_level<'a>(
-    builds: impl IntoIterator<Item = &'a MemberBuild> + Clone,
-) -> Option<FormatLevel> {
+/// Returns the highest level that all of `builds` and this node support. The floor needs no confirmation,
+/// because the handshake rejects the builds below it.
+fn target_level<'a>(builds: impl IntoIterator<Item = &'a MemberBuild> + Clone) -> FormatLevel {
     let reads = |level: &FormatLevel| builds.clone().into_iter().all(|build| build.supports(*level));
-    (1..=highest().0).rev().map(FormatLevel).find(reads)
+    (LEVEL_FLOOR.0..=highest().0).rev().map(FormatLevel).find(reads).unwrap_or(LEVEL_FLOOR)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
     use crate::control_log::builds::Build;
-    use shardloom_control::level::LEVEL;
+    use shardloom_control::level::{LEVEL, LEVEL_MIN};
 
     #[test]
-    fn picks_highest_common_level() {
-        let reported_build = |lowest, highest| {
-            MemberBuild::Reported(Build {
-                lowest: FormatLevel(lowest),
-                highest: FormatLevel(highest),
-                version: String::new(),
-            })
-        };
-        let common = |builds: &[MemberBuild]| highest_common_level(builds);
-        let (newest, newer_build) = (reported_build(1, LEVEL.0), reported_build(1, LEVEL.0 + 1));
-        assert_eq!(common(&[newest.clone(), newest.clone()]), Some(LEVEL));
-        assert_eq!(common(&[newest, newer_build]), Some(LEVEL));
-        assert_eq!(common(&[reported_build(1, 2), reported_build(1, 3)]), Some(FormatLevel(2)));
-        assert_eq!(common(&[reported_build(1, 2), reported_build(1, 1)]), Some(FormatLevel(1)));
-        assert_eq!(
-            common(&[reported_build(1, 2), MemberBuild::Unreachable]),
-            None,
-            "who is down is waited for"
-        );
-        assert_eq!(common(&[reported_build(1, 1), reported_build(2, 2)]), None);
+    fn level_above_the_floor_needs_every_member() {
+        let build =
+            |highest| MemberBuild::Reported(Build { lowest: LEVEL_MIN, highest, version: String::new() });
+        assert_eq!(target_level(&[build(LEVEL), build(LEVEL)]), LEVEL);
+        assert_eq!(target_level(&[build(LEVEL), build(FormatLevel(LEVEL.0 + 1))]), LEVEL);
+        assert_eq!(target_level(&[build(LEVEL), build(LEVEL_FLOOR)]), LEVEL_FLOOR);
+        assert_eq!(target_level(&[build(LEVEL), MemberBuild::Unreachable]), LEVEL_FLOOR);
     }
 }

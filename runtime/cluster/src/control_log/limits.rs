@@ -11,8 +11,6 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use shardloom_control::features;
-use shardloom_control::level::FormatLevel;
 use shardloom_control::{ControlCommand, ControlState};
 use shardloom_sharding::ids::Term;
 use tokio::sync::{Mutex, MutexGuard};
@@ -28,8 +26,6 @@ pub const ENTRY_BYTES_MAX: u64 = 2 << 20;
 /// The highest permitted [`ControlLimits::state_bytes_max`]. The rest of the store's limit is headroom for
 /// data that is never rejected, such as the shard map and the audit log.
 pub const STATE_BYTES_CEILING: u64 = shardloom_store::db::LARGE_BYTES_MAX as u64 / 4;
-/// The size limit for such a cluster, in bytes, with headroom for a full audit log.
-const LEGACY_STATE_BYTES_MAX: u64 = 56 << 20;
 /// The minimum interval between two measurements for metrics and warnings. Each walks the whole state.
 const MEASURE_INTERVAL_MIN: Duration = Duration::from_secs(2);
 /// The maximum interval, which limits how far the metrics lag.
@@ -60,7 +56,7 @@ pub struct ControlUsage {
     /// Bytes of the state at the last measurement.
     pub state_bytes: u64,
     pub workloads: u64,
-    /// This node's limits, at the cluster's format level.
+    /// This node's limits.
     pub limits: ControlLimits,
 }
 
@@ -84,24 +80,17 @@ pub(crate) enum LimitError {
 }
 
 impl ControlLimits {
-    fn for_level(self, level: FormatLevel) -> ControlLimits {
-        let state_bytes_ceiling =
-            if level < features::LARGE_SNAPSHOTS { LEGACY_STATE_BYTES_MAX } else { STATE_BYTES_CEILING };
-        ControlLimits { state_bytes_max: self.state_bytes_max.min(state_bytes_ceiling), ..self }
-    }
-
     fn check(self, before: &ControlState, after: &ControlState) -> Result<(), LimitError> {
-        let limits = self.for_level(before.level());
-        if after.members.len() > before.members.len() && after.members.len() as u64 > limits.members_max {
-            return Err(LimitError::Members(limits.members_max));
+        if after.members.len() > before.members.len() && after.members.len() as u64 > self.members_max {
+            return Err(LimitError::Members(self.members_max));
         }
         // The last step of a restore deploys all its workloads, and must not fail at that point.
         let is_new = after.workloads.len() > before.workloads.len() && before.restores.under_way.is_none();
-        if is_new && after.workloads.len() as u64 > limits.workloads_max {
-            return Err(LimitError::Workloads(limits.workloads_max));
+        if is_new && after.workloads.len() as u64 > self.workloads_max {
+            return Err(LimitError::Workloads(self.workloads_max));
         }
         if adds_user_data(before, after) {
-            let (bytes, max) = (SnapshotStore::state_bytes(after), limits.state_bytes_max);
+            let (bytes, max) = (SnapshotStore::state_bytes(after), self.state_bytes_max);
             if bytes > max {
                 return Err(LimitError::StateBytes { bytes, max });
             }
@@ -202,7 +191,7 @@ impl Quota {
         ControlUsage {
             state_bytes: self.state_bytes.load(Ordering::Relaxed),
             workloads: applied.control.as_ref().map_or(0, |state| state.workloads.len() as u64),
-            limits: self.limits.for_level(applied.level()),
+            limits: self.limits,
         }
     }
 

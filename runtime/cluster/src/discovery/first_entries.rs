@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use openraft::{CommittedLeaderId, Membership, StoredMembership};
 use serde::{Deserialize, Serialize};
-use shardloom_control::operations::{AddMember, CreateToken};
-use shardloom_control::{Addresses, Author, BootstrapConfig, ControlCommand, ControlState, Member};
+use shardloom_control::operations::{AddMember, CreateToken, RaiseLevel};
+use shardloom_control::{Addresses, Author, BootstrapConfig, ControlCommand, ControlState, Member, level};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{ClusterId, NodeId, Term};
 use shardloom_transport::{ClusterCa, JoinToken, NodeIdentity};
@@ -14,6 +14,7 @@ use shardloom_transport::{ClusterCa, JoinToken, NodeIdentity};
 use super::BootstrapPlan;
 use crate::ClusterError;
 use crate::control_log::writer::with_timestamp;
+use crate::formats::highest;
 use crate::nodes::identity::{IdentityStore, random};
 use crate::raft::{AppliedState, LogId, SnapshotStore};
 
@@ -30,6 +31,9 @@ impl FirstEntries {
         plan: &BootstrapPlan,
         members: &BTreeMap<NodeId, Member>,
     ) -> Result<FirstEntries, ClusterError> {
+        let levels = members.values().map(|member| level::from_labels(&member.labels));
+        let raise =
+            RaiseLevel { level: levels.fold(highest(), Ord::min), proven: members.keys().copied().collect() };
         let mut members = members.values().cloned();
         let founder = members.next().ok_or(ClusterError::NoCluster)?;
         let author = Author::Node(founder.node);
@@ -51,6 +55,7 @@ impl FirstEntries {
             entries.push(ControlCommand::CreateToken(CreateToken { token, life_s: 1 }));
             entries.push(ControlCommand::AddMember(AddMember { member, token }));
         }
+        entries.push(ControlCommand::RaiseLevel(raise));
         Ok(FirstEntries(entries.into_iter().map(|entry| with_timestamp(entry.by(author.clone()))).collect()))
     }
 
@@ -108,7 +113,10 @@ mod tests {
     #[test]
     fn initial_state_is_deterministic() {
         let example = BootstrapConfig::example().founder;
-        let members = [3, 1, 2].map(|id| (NodeId(id), Member { node: NodeId(id), ..example.clone() }));
+        let members = [(3, level::LEVEL), (1, level::LEVEL), (2, level::LEVEL_FLOOR)].map(|(id, reads)| {
+            let labels = level::with_label(BTreeMap::new(), reads);
+            (NodeId(id), Member { node: NodeId(id), labels, ..example.clone() })
+        });
         let plan = BootstrapPlan {
             shards: 8,
             replicas: 3,
@@ -124,6 +132,7 @@ mod tests {
         let ids = [1, 2, 3].map(NodeId);
         assert!(control.members.keys().copied().eq(ids));
         assert!(state.membership.membership().voter_ids().eq(ids));
+        assert_eq!(control.level(), level::LEVEL_FLOOR);
         assert!(control.tokens.is_empty(), "all are used up");
         assert!(decoded_entries.has_member(NodeId(3)) && !decoded_entries.has_member(NodeId(4)));
     }

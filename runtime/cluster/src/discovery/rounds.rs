@@ -19,9 +19,6 @@ use super::messages::{DiscoveryRequest, DiscoveryRequestBody, DiscoveryResponse}
 use super::sighting::ClusterSighting;
 use crate::ClusterError;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::meeting::rounds";
-
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// Timeout for a token request, which the member forwards to its leader.
 const TOKEN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -177,7 +174,7 @@ impl DiscoveryRounds {
         if !is_chosen {
             return Ok(None);
         }
-        tracing::info!(target: LOG_TARGET, members = present.unjoined.len(), "bootstrapping a new cluster");
+        tracing::info!(members = present.unjoined.len(), "bootstrapping a new cluster");
         self.send_to_others(&peer_addresses, &DiscoveryRequestBody::Chosen(entries.clone())).await;
         // The chosen value may come from an earlier attempt without this node, which then joins instead.
         Ok(Some(entries).filter(|entries| entries.has_member(self.me)))
@@ -238,7 +235,7 @@ impl DiscoveryRounds {
 
     fn log_if_changed(&mut self, text: String) {
         if text != self.last_logged {
-            tracing::info!(target: LOG_TARGET, "{text}");
+            tracing::info!("{text}");
             self.last_logged = text;
         }
     }
@@ -321,9 +318,14 @@ impl DiscoveryRounds {
             DiscoveryRequest { proof: self.token.secret().to_vec(), from: self.me, ask: request.clone() };
         let body = envelope::encode(MessageKind::Discovery, &message).ok()?;
         let result = self.net.join(at, &self.token, body, Instant::now() + wait).await;
-        let (node, body) = result
-            .inspect_err(|error| tracing::debug!(target: LOG_TARGET, %at, %error, "discovery request failed"))
-            .ok()?;
+        if let Err(error) = &result
+            && error.is_unsupported_release()
+        {
+            // The node may be a member, so no other cluster may be bootstrapped. Its ID is unknown.
+            return Some((NodeId(0), DiscoveryResponse::NotNow(format!("is too old: {error}"))));
+        }
+        let (node, body) =
+            result.inspect_err(|error| tracing::debug!(%at, %error, "discovery request failed")).ok()?;
         Some((node, envelope::decode(MessageKind::DiscoveryReply, &body).ok()?))
     }
 }

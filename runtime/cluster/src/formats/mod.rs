@@ -9,13 +9,13 @@ mod outdated;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-use shardloom_control::level::{self, FormatLevel, LEVEL, LEVEL_MIN};
+use shardloom_control::level::{self, FormatLevel, LEVEL, LEVEL_FLOOR, LEVEL_MIN};
 
 pub use mark::{FormatMark, FormatMarkError};
 pub use outdated::OutdatedSignal;
 
-/// Environment variable that caps the readable level below [`LEVEL`], so that the process behaves like an
-/// older build. Upgrade tests use it to run old and new nodes from one binary.
+/// Environment variable that caps the readable level below [`LEVEL`], so that the process behaves like the
+/// previous release. Upgrade tests use it to run old and new nodes from one binary.
 pub const LEVEL_MAX_VARIABLE: &str = "SHARDLOOM_FORMATS_MAX";
 /// Returns the encoded size of a value. A value that cannot be encoded exceeds every limit.
 pub(crate) fn encoded_bytes(value: &impl serde::Serialize) -> u64 {
@@ -27,7 +27,7 @@ pub(crate) fn encoded_bytes(value: &impl serde::Serialize) -> u64 {
 pub fn highest() -> FormatLevel {
     static HIGHEST: LazyLock<FormatLevel> = LazyLock::new(|| {
         let configured_level = std::env::var(LEVEL_MAX_VARIABLE).ok().and_then(|text| text.parse().ok());
-        configured_level.map_or(LEVEL, |level| FormatLevel(level).clamp(LEVEL_MIN, LEVEL))
+        configured_level.map_or(LEVEL, |level| FormatLevel(level).clamp(LEVEL_FLOOR, LEVEL))
     });
     *HIGHEST
 }

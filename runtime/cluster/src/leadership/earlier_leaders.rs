@@ -1,7 +1,5 @@
 //! Asks the voters when they last heard from a leader of an earlier term. That leader's leases are counted
 //! from then (see `sharding::protocol::earlier_leaders`).
-//!
-//! Older builds do not support the request. The leader then counts from its own election.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -18,9 +18,6 @@ use crate::nodes::peers::Peers;
 use crate::raft::{HeartbeatLedger, LogId, Raft, RaftMetrics, SharedAppliedState};
 use shardloom_control::{ControlState, MembershipState};
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::leading::inputs";
-
 /// The member status that the leader broadcasts periodically. It is a hint for `status` and for routing, and
 /// is never authoritative.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -259,8 +256,8 @@ impl LeaderDriver {
         match alarm {
             Alarm::Unavailable { shards } => {
                 match shards.len() {
-                    0 => tracing::info!(target: LOG_TARGET, "all shards have enough live replicas again"),
-                    shards => tracing::warn!(target: LOG_TARGET, shards, "shards with too few live replicas"),
+                    0 => tracing::info!("all shards have enough live replicas again"),
+                    shards => tracing::warn!(shards, "shards with too few live replicas"),
                 }
                 self.unavailable = shards;
                 self.last_update = Time(0);

@@ -17,8 +17,7 @@ use crate::nodes::identity::LogStatus;
 use crate::nodes::join::{AttachRequest, JoinRejection, JoinRequest, JoinResponse};
 use crate::raft::SharedAppliedState;
 use crate::shards::serving::ServingTable;
-use shardloom_control::level::FormatLevel;
-use shardloom_control::operations::{AddMember, UpdateMember};
+use shardloom_control::operations::UpdateMember;
 use shardloom_control::{
     Author, ControlCommand, ControlRejection, ControlState, JoinCredentials, JoinMember, JoinPolicy, Member,
     MembershipState,
@@ -156,7 +155,7 @@ impl Admission {
         let request_to_sign = SigningRequest { der: request.signing_request };
         let key = request_to_sign.key_hash().map_err(|error| JoinRejection::Never(error.to_string()))?;
         let credentials = JoinCredentials { token, key: Digest(key) };
-        let (member, level) = {
+        let member = {
             let applied = self.applied.read();
             let Some(state) = &applied.control else {
                 return Err(retry_later("the cluster has not been bootstrapped yet"));
@@ -170,13 +169,9 @@ impl Admission {
                 JoinPolicy::Auto => MembershipState::Active,
                 JoinPolicy::Manual => MembershipState::Pending,
             };
-            (Member { standing: membership_state, ..request.member }, state.level())
+            Member { standing: membership_state, ..request.member }
         };
-        let command = match level {
-            // At these levels the cluster could not recognize a repeated join.
-            FormatLevel(..=3) => ControlCommand::AddMember(AddMember { member, token }),
-            _ => ControlCommand::Join(Box::new(JoinMember { member, by: credentials })),
-        };
+        let command = ControlCommand::Join(Box::new(JoinMember { member, by: credentials }));
         let reply = self.writer.write_as_leader(command.by(Author::Node(node))).await;
         match reply.map(|reply| reply.outcome) {
             Ok(Ok(_)) => self.issue_certificate(node, &request_to_sign),
@@ -366,12 +361,11 @@ impl PendingEvictions {
 }
 
 /// Withholds the certificate until an operator approves the node, because a certificate grants full access to
-/// peers. The node retries until then. Skipped at older format levels, where the cluster would not recognize
-/// the retry.
+/// peers. The node retries until then.
 fn check_approval(state: &ControlState, node: NodeId) -> Result<(), JoinRejection> {
     let is_pending =
         state.members.get(&node).is_some_and(|member| member.standing == MembershipState::Pending);
-    if is_pending && state.level() >= FormatLevel(4) {
+    if is_pending {
         return Err(retry_later(&format!("waiting for an operator to run `shardloom node add {node}`")));
     }
     Ok(())

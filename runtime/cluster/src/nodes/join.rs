@@ -15,7 +15,6 @@ use crate::formats::encoded_bytes;
 use crate::nodes::identity::LogStatus;
 use crate::nodes::peers::Peers;
 use shardloom_control::Member;
-use shardloom_control::level::{self, FormatLevel, LEVEL};
 
 /// Timeout per address. It includes the leader's write to the control log.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(12);
@@ -234,17 +233,13 @@ const PERMANENT_REJECTION_WAIT: Duration = Duration::from_secs(10);
 /// Rejoins the cluster after this member has lost its logs. The node has forgotten its votes and
 /// acknowledgements, so it must not participate until the Raft group has dropped it. Waits indefinitely.
 ///
-/// Returns the leader's vote, which the node must adopt. A level 1 leader does not send it. Fails if the
-/// cluster cannot restore the logs, another process has the same ID, or the node was removed.
+/// Returns the leader's vote, which the node must adopt. Fails if the cluster cannot restore the logs,
+/// another process has the same ID, or the node was removed.
 ///
 /// # Cancel safety
 ///
 /// If cancelled, the node must retry on its next start.
-pub async fn rejoin(
-    peers: &Peers,
-    member: &Member,
-    boot: Boot,
-) -> Result<Option<Vote<NodeId>>, ClusterError> {
+pub async fn rejoin(peers: &Peers, member: &Member, boot: Boot) -> Result<Vote<NodeId>, ClusterError> {
     let node = member.node;
     if peers.known().is_empty() {
         return Err(ClusterError::LogsLost { why: "no other member is known".into() });
@@ -259,7 +254,7 @@ pub async fn rejoin(
             rejected_since = None;
         }
         match verdict {
-            Some(Ok(vote)) => return Ok(vote),
+            Some(Ok(Some(vote))) => return Ok(vote),
             Some(Err(JoinRejection::Removed)) => return Err(ClusterError::Removed { node }),
             Some(Err(JoinRejection::Never(reason)))
                 if rejected_since.get_or_insert_with(Instant::now).elapsed() >= PERMANENT_REJECTION_WAIT =>
@@ -270,22 +265,15 @@ pub async fn rejoin(
                 return Err(ClusterError::DuplicateNode { node });
             }
             Some(Err(rejection)) => tracing::info!(refusal = %rejection, "cannot rejoin yet; retrying"),
-            None => tracing::info!("no member is reachable; retrying"),
+            Some(Ok(None)) | None => tracing::info!("no member is reachable; retrying"),
         }
         tokio::time::sleep(pause).await;
         pause = (pause * 2).min(REJOIN_BACKOFF_MAX);
     }
 }
 
-/// The leader's response. It contains the leader's vote if the node has rejoined and both builds support
-/// that.
+/// The leader's response. It contains the leader's vote if the node has lost its logs.
 type AttachResponse = Result<Option<Vote<NodeId>>, JoinRejection>;
-
-/// Returns whether both this build and the rejoining member's build support the leader's vote in the
-/// response.
-pub(crate) fn supports_vote_in_response(member: &Member) -> bool {
-    LEVEL.min(level::from_labels(&member.labels)) > FormatLevel(1)
-}
 
 fn decode_response(response: &[u8]) -> Option<AttachResponse> {
     let with_vote =

@@ -71,7 +71,7 @@ impl AckTracker {
 }
 
 /// Queries all peers for the newest entry that this node has acknowledged from `disk`. Returns `None` if no
-/// peer knows. Older builds do not track this.
+/// peer knows.
 ///
 /// # Cancel safety
 ///

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 use shardloom_control::ControlState;
-use shardloom_control::features;
+use shardloom_control::legacy;
 use shardloom_control::level::FormatLevel;
 
 use crate::formats::encoded_bytes;
@@ -73,7 +73,7 @@ fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> 
         ("partial-restores".to_owned(), postcard::to_stdvec(&control.restores.partial)?),
         ("token-limits".to_owned(), postcard::to_stdvec(&control.access.limits())?),
     ]);
-    if control.level() >= features::OPERATIONS {
+    if control.level() >= legacy::OPERATIONS {
         sections.insert("admin-operations".to_owned(), postcard::to_stdvec(&control.admin_operations)?);
     }
     if !control.function_locks.is_empty() {
@@ -82,7 +82,7 @@ fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> 
     if !control.weigher_config.is_empty() {
         sections.insert("weigher-config".to_owned(), postcard::to_stdvec(&control.weigher_config)?);
     }
-    if control.level() >= features::FENCES {
+    if control.level() >= legacy::FENCES {
         sections.insert("fences".to_owned(), postcard::to_stdvec(&control.fences)?);
         sections.insert("last-backup".to_owned(), postcard::to_stdvec(&control.last_backup_unix_ms)?);
     }

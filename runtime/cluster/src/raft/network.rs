@@ -46,7 +46,7 @@ pub enum RaftRpc {
         /// The encoded state.
         data: Bytes,
     },
-    /// Requests the applied state as a snapshot, for a member that has lost its own. Since level 10.
+    /// Requests the applied state as a snapshot, for a member that has lost its own.
     FetchSnapshot,
 }
 

@@ -50,7 +50,6 @@ use crate::shards::shard_logs::ShardLogs;
 use crate::shards::state::limits::ITERATION_BATCHES_MAX;
 use crate::shards::state::{StateCopy, StateLinks};
 use crate::{ClusterError, clock};
-use shardloom_control::level::FormatLevel;
 use shardloom_control::operations::{BoundLeases, Commit, Propose, Quarantine};
 use shardloom_control::{Author, ControlCommand, Setting};
 
@@ -427,15 +426,9 @@ impl Shell {
                 tracing::debug!(%epoch, shards = shards.len(), "committing");
                 self.write(write_id, ControlCommand::Commit(Commit { epoch, term, shards }));
             }
-            // Skipped until every node can read the entry. The core retries.
-            LeaderCommand::SetLeaseBound { .. } if self.parts.applied.level() < FormatLevel(4) => {}
             LeaderCommand::SetLeaseBound { write_id, term, ms } => {
                 tracing::info!(ms, "maximum lease duration changed");
                 self.write(write_id, ControlCommand::BoundLeases(BoundLeases { term, ms }));
-            }
-            // No node is quarantined until every node can read the entry.
-            LeaderCommand::Quarantine { write_id, .. } if self.parts.applied.level() < FormatLevel(2) => {
-                self.leader_step(LeaderEvent::Written { write_id });
             }
             LeaderCommand::Quarantine { write_id, node, outages, window } => {
                 tracing::warn!(%node, outages, "quarantining node after repeated failures");

@@ -7,9 +7,6 @@ use tokio::time::MissedTickBehavior;
 
 use crate::blocking::blocking;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::shards::space_watch";
-
 /// Short enough that a fast disk cannot use up the space below the low watermark between two checks.
 const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -36,7 +33,7 @@ pub(crate) async fn watch(space: DiskSpace, wal: Wal) {
         let report = match check.await {
             Ok(report) => report,
             Err(error) => {
-                tracing::debug!(target: LOG_TARGET, %error, "cannot check free disk space");
+                tracing::debug!(%error, "cannot check free disk space");
                 continue;
             }
         };
@@ -46,10 +43,10 @@ pub(crate) async fn watch(space: DiskSpace, wal: Wal) {
         was_full = report.full;
         let (dir, free_bytes, marks) = (space.dir().display(), report.free_bytes, space.marks());
         if report.full {
-            tracing::error!(target: LOG_TARGET, %dir, free_bytes, low_bytes = marks.low_bytes, high_bytes = marks.high_bytes,
+            tracing::error!(%dir, free_bytes, low_bytes = marks.low_bytes, high_bytes = marks.high_bytes,
                 "the disk is full: rejecting new data until space is available");
         } else {
-            tracing::info!(target: LOG_TARGET, %dir, free_bytes, "the disk is no longer full");
+            tracing::info!(%dir, free_bytes, "the disk is no longer full");
         }
     }
 }

@@ -13,9 +13,6 @@ use crate::ClusterError;
 use crate::nodes::identity::{IdentityStore, random};
 use shardloom_control::{Author, BootstrapConfig, ControlCommand, Member};
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::start::founding";
-
 /// Checks that no cluster has a member at `address`. A node that returns with a new disk may still be
 /// configured to bootstrap.
 pub(super) async fn check_address_unclaimed(
@@ -25,8 +22,7 @@ pub(super) async fn check_address_unclaimed(
     if listen.is_zero() {
         return Ok(());
     }
-    tracing::info!(target: LOG_TARGET,
-        %address, ?listen,
+    tracing::info!(%address, ?listen,
         "checking whether an existing cluster expects a node at this address before bootstrapping"
     );
     match detect_expected_member(address, listen).await? {

@@ -16,9 +16,6 @@ use crate::raft::acknowledged;
 use crate::raft::{LogId, SnapshotStore};
 use shardloom_control::{Addresses, Member};
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::start::joining";
-
 /// Opens the databases. If their logs were lost, first waits for the cluster to readmit this node, and fails
 /// if it does not.
 pub(super) async fn open_databases(
@@ -31,17 +28,14 @@ pub(super) async fn open_databases(
         return blocking(move || storage.open_databases(cache_bytes)).await;
     }
     let (node, disk) = (storage.identity.node(), storage.recovery.disk);
-    tracing::error!(target: LOG_TARGET,
-        %node, %disk,
+    tracing::error!(%node, %disk,
         "this node has lost its logs and is inactive until the cluster readmits it"
     );
     let known_peers = storage.identity.known_peers().into_iter();
     peers.set_gossip(&known_peers.map(|(node, addresses)| (node, addresses.peer)).collect());
-    let led_by = join::rejoin(peers, &local_member(options, node, disk), storage.recovery.boot).await?;
-    tracing::warn!(target: LOG_TARGET, %node, %disk, "readmitted to the cluster; rebuilding all data from the other members");
-    if let Some(vote) = led_by {
-        raft_group::adopt_vote(&storage.wal, vote).await?;
-    }
+    let vote = join::rejoin(peers, &local_member(options, node, disk), storage.recovery.boot).await?;
+    tracing::warn!(%node, %disk, "readmitted to the cluster; rebuilding all data from the other members");
+    raft_group::adopt_vote(&storage.wal, vote).await?;
     blocking(move || {
         storage.reset_after_readmission()?;
         storage.open_databases(cache_bytes)
@@ -79,7 +73,7 @@ pub(super) async fn become_reachable(
             tokio::join!(join::attach(peers, member, boot), acknowledged_request);
         attach_result?;
         if newest < acknowledged {
-            tracing::error!(target: LOG_TARGET,
+            tracing::error!(
                 ?newest,
                 ?acknowledged,
                 "Raft log is missing entries that this node has acknowledged"
@@ -98,7 +92,7 @@ pub(super) async fn become_reachable(
         net.set_identity(&node_identity)?;
         peers
             .set_gossip(&other_members.into_iter().map(|(node, addresses)| (node, addresses.peer)).collect());
-        tracing::info!(target: LOG_TARGET, cluster = %joined.cluster, node = %member.node, "joined");
+        tracing::info!(cluster = %joined.cluster, node = %member.node, "joined");
     }
     Ok(())
 }

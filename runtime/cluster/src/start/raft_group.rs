@@ -25,9 +25,6 @@ use crate::raft::{
     SharedAppliedState, SnapshotStore, StateMachine, WritePause,
 };
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::start::control_group";
-
 /// Maximum number of applied batches queued for the shell. A slow shell slows down the state machine.
 const EVENTS_MAX: usize = 256;
 
@@ -53,6 +50,11 @@ impl RaftGroup {
         let (raft, pause) = (self.raft.clone(), self.pause.clone());
         let (applied, builds, ledger) = (self.applied.clone(), self.builds.clone(), self.ledger.clone());
         ControlWriter::new(raft, pause, self.peers.clone(), applied, builds, ledger, self.quota.clone())
+    }
+
+    /// Returns the error for a state machine that has stopped.
+    pub(super) fn stop_reason(&self) -> ClusterError {
+        self.outdated.get().map_or_else(|| ClusterError::raft_stopped(&self.raft), ClusterError::Newer)
     }
 
     /// Returns the handler for Raft requests from other members.
@@ -172,8 +174,7 @@ pub(super) async fn wait_for_state(
             }
         }
         if !logged {
-            tracing::info!(target: LOG_TARGET,
-                %node,
+            tracing::info!(%node,
                 "waiting for the Raft log; if the cluster uses --join-policy manual, run `shardloom node add \
                  {node}`"
             );
@@ -186,10 +187,7 @@ pub(super) async fn wait_for_state(
             newer = group.outdated.wait() => return Err(newer.into()),
         };
         if logged.is_none() {
-            return Err(group
-                .outdated
-                .get()
-                .map_or_else(|| ClusterError::raft_stopped(&group.raft), ClusterError::Newer));
+            return Err(group.stop_reason());
         }
     }
 }

@@ -10,7 +10,6 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use openraft::storage::RaftLogStorage;
 use openraft::{RaftLogReader, StorageError, Vote};
-use shardloom_control::features;
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::Wal;
@@ -19,7 +18,6 @@ use super::raft_group::adopt_vote;
 use crate::ClusterError;
 use crate::blocking::blocking;
 use crate::control_log::limits::STATE_BYTES_CEILING;
-use crate::formats::FormatMark;
 use crate::nodes::identity::IdentityStore;
 use crate::nodes::peers::Peers;
 use crate::raft::{LogId, LogStore, RaftRpc, SnapshotStore, transfer_time};
@@ -34,7 +32,6 @@ const RETRY_PAUSE: Duration = Duration::from_millis(500);
 pub(super) async fn ensure_snapshot(
     wal: &Wal,
     snapshots: &Arc<SnapshotStore>,
-    mark: &FormatMark,
     identity: &IdentityStore,
     peers: &Peers,
 ) -> Result<(), ClusterError> {
@@ -46,9 +43,6 @@ pub(super) async fn ensure_snapshot(
     }
     if !identity.has_peers() {
         return Err(ClusterError::SnapshotLost { why: "no other member is known" });
-    }
-    if mark.level() < features::FETCH {
-        return Err(ClusterError::SnapshotLost { why: "it cannot be fetched until all nodes are upgraded" });
     }
     tracing::warn!("control state snapshot is damaged or missing: fetching it from another member");
     peers.set_gossip(

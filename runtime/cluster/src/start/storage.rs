@@ -15,9 +15,6 @@ use crate::nodes::identity::{IdentityStore, LogStatus};
 use crate::raft::SnapshotStore;
 use crate::shards::state::{self, OpenedStateDb, PeerAvailability};
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::start::on_disk";
-
 /// The subdirectory of the write-ahead log.
 const WAL: &str = "wal";
 /// The databases that depend on the write-ahead log.
@@ -64,8 +61,7 @@ impl NodeStorage {
         let (wal, recovery) = match open_wal() {
             Err(damage @ WalError::Damaged { .. }) if identity.has_peers() => {
                 let aside = dir.move_aside(WAL)?;
-                tracing::error!(target: LOG_TARGET,
-                    %damage, put_aside = %aside.display(),
+                tracing::error!(%damage, put_aside = %aside.display(),
                     "the write-ahead log is damaged; treating it as lost"
                 );
                 open_wal()?
@@ -73,7 +69,7 @@ impl NodeStorage {
             result => result?,
         };
         if recovery.torn_bytes > 0 {
-            tracing::warn!(target: LOG_TARGET, bytes = recovery.torn_bytes, "truncated the torn tail of the write-ahead log");
+            tracing::warn!(bytes = recovery.torn_bytes, "truncated the torn tail of the write-ahead log");
         }
         if identity.known_log().is_none() && !wal.logs().is_empty() {
             return Err(ClusterError::IdentityLost);
@@ -87,8 +83,7 @@ impl NodeStorage {
     pub(super) fn reset_after_readmission(&mut self) -> Result<(), ClusterError> {
         for name in DEPENDENT_DATABASES.into_iter().filter(|name| self.dir.join(name).exists()) {
             let aside = self.dir.move_aside(name)?;
-            tracing::warn!(target: LOG_TARGET,
-                put_aside = %aside.display(),
+            tracing::warn!(put_aside = %aside.display(),
                 "rebuilding a database that depended on the lost logs"
             );
         }

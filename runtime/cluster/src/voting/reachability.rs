@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_control::ControlCommand;
-use shardloom_control::features;
 use shardloom_control::operations::SetReachable;
 use shardloom_sharding::ids::NodeId;
 use tokio::time::{MissedTickBehavior, timeout};
@@ -70,8 +69,7 @@ impl ReachabilityReporter {
     /// now.
     fn changed(&self, group: &GroupView) -> BTreeSet<(NodeId, bool)> {
         let applied = self.applied.read();
-        let Some(state) = applied.control.as_ref().filter(|state| state.level() >= features::REACHABILITY)
-        else {
+        let Some(state) = applied.control.as_ref() else {
             return BTreeSet::new();
         };
         let known_peers = group.peers.iter().filter(|peer| {

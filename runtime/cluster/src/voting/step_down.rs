@@ -21,10 +21,9 @@ use crate::clock;
 use crate::nodes::peers::Peers;
 use crate::raft::leadership_requests::LeadershipRequest;
 use crate::raft::voting_right::VotingRight;
-use crate::raft::{Raft, RaftMetrics, RaftTiming, SharedAppliedState, WritePause};
+use crate::raft::{Raft, RaftMetrics, RaftTiming, WritePause};
 use crate::voting::observer::GroupObserver;
 use crate::voting::voters::Successor;
-use shardloom_control::level::FormatLevel;
 
 /// How long a transfer may take before the old leader resumes.
 const STEP_DOWN_WAIT: Duration = Duration::from_secs(5);
@@ -64,7 +63,6 @@ pub struct LeadershipTransfer {
     pause: WritePause,
     peers: Arc<Peers>,
     observer: Arc<GroupObserver>,
-    applied: Arc<SharedAppliedState>,
     timing: RaftTiming,
     voting_right: Arc<VotingRight>,
     /// Whether the leader has reported that this node's log is an older copy.
@@ -96,12 +94,11 @@ impl LeadershipTransfer {
         pause: WritePause,
         peers: Arc<Peers>,
         observer: Arc<GroupObserver>,
-        applied: Arc<SharedAppliedState>,
         timing: RaftTiming,
         voting_right: Arc<VotingRight>,
     ) -> LeadershipTransfer {
         let stale_log = watch::Sender::new(false);
-        LeadershipTransfer { raft, pause, peers, observer, applied, timing, voting_right, stale_log }
+        LeadershipTransfer { raft, pause, peers, observer, timing, voting_right, stale_log }
     }
 
     /// Waits until the leader reports that this node's log is an older copy, after which the node must exit.
@@ -161,8 +158,7 @@ impl LeadershipTransfer {
     pub async fn give_up_vote(&self, deadline: Instant) {
         let boot = self.observer.record_own_shutdown();
         let deadline = deadline.min(Instant::now() + LEAVE_WAIT);
-        // A leader with an older build does not support this request.
-        while self.applied.level() >= FormatLevel(4) && Instant::now() < deadline {
+        while Instant::now() < deadline {
             match self.metrics().current_leader {
                 Some(leader) if leader == self.me() => return,
                 Some(leader)

@@ -7,7 +7,6 @@ use shardloom_cluster::formats::{self};
 use shardloom_cluster::nodes::identity::IdentityStore;
 use shardloom_cluster::nodes::join;
 use shardloom_cluster::{ClusterError, ClusterOptions, StartMode};
-use shardloom_control::level::LEVEL;
 use shardloom_control::operations::SetMemberStatus;
 use shardloom_control::{Author, ControlCommand, JoinPolicy, Member, MembershipState};
 use shardloom_store::{DataDir, DiskSpace, SpaceWatermarks, Wal};
@@ -42,18 +41,9 @@ async fn join_and_drop_reply(options: &ClusterOptions) {
     net.close().await;
 }
 
-async fn wait_for_latest_format_level(cluster: &SharedRuntimeCluster) {
-    let check = || match cluster.handle(0).applied().level() {
-        LEVEL => Ok(()),
-        level => Err(level.to_string()),
-    };
-    cluster.until("the newest formats", check).await;
-}
-
 async fn check_join_retry(new_token: bool) {
     let mut cluster = SharedRuntimeCluster::new(8, 1);
     cluster.add_node().await;
-    wait_for_latest_format_level(&cluster).await;
     let (index, first) = (cluster.reserve_node(), cluster.token().await);
     join_and_drop_reply(&cluster.options(index, cluster.join_mode(first.clone()))).await;
     let token = if new_token { cluster.token().await } else { first };
@@ -138,7 +128,6 @@ async fn pending_node_gets_no_certificate() {
     *join_policy = JoinPolicy::Manual;
     let first = cluster.reserve_node();
     cluster.start_node(first, mode).await;
-    wait_for_latest_format_level(&cluster).await;
     let (newcomer, token) = (cluster.reserve_node(), cluster.token().await);
     let options = cluster.options(newcomer, cluster.join_mode(token));
     let mut join_future = pin!(join_and_drop_reply(&options));

@@ -14,7 +14,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::StateScope;
 
 use crate::command::ControlCommand;
-use crate::features;
+use crate::legacy;
 use crate::level::FormatLevel;
 use crate::operation::{ApplyContext, AuditSummary, Operation};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -37,8 +37,8 @@ pub enum ReplaceFunction {
 impl Operation for ReplaceFunction {
     fn level(&self) -> FormatLevel {
         match self {
-            ReplaceFunction::Lock { .. } => features::FUNCTION_LOCKS,
-            ReplaceFunction::Commit { change, .. } => change.level().max(features::FUNCTION_LOCKS),
+            ReplaceFunction::Lock { .. } => legacy::FUNCTION_LOCKS,
+            ReplaceFunction::Commit { change, .. } => change.level().max(legacy::FUNCTION_LOCKS),
         }
     }
 

@@ -23,7 +23,7 @@ use crate::admin_operations::{
     OperationKind,
 };
 use crate::events::Event;
-use crate::features;
+use crate::legacy;
 use crate::level::{self, FormatLevel};
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -113,12 +113,12 @@ impl FirstStep {
 impl Operation for AdminStep {
     fn level(&self) -> FormatLevel {
         match self {
-            AdminStep::Begin { first, .. } => first.operation().level().max(features::OPERATIONS),
+            AdminStep::Begin { first, .. } => first.operation().level().max(legacy::OPERATIONS),
             AdminStep::RestoreConverted { names, .. } => {
-                names.values().map(level::required_by_saved).fold(features::OPERATIONS, FormatLevel::max)
+                names.values().map(level::required_by_saved).fold(legacy::OPERATIONS, FormatLevel::max)
             }
-            AdminStep::CommitBackup { .. } => features::BACKUP_COMMITS,
-            _ => features::OPERATIONS,
+            AdminStep::CommitBackup { .. } => legacy::BACKUP_COMMITS,
+            _ => legacy::OPERATIONS,
         }
     }
 
@@ -191,7 +191,7 @@ impl Operation for AdminStep {
 
 impl Operation for StartConversion {
     fn level(&self) -> FormatLevel {
-        features::OPERATIONS
+        legacy::OPERATIONS
     }
 
     fn apply(
@@ -239,13 +239,13 @@ impl ControlState {
         Arc::make_mut(&mut self.admin_operations)
     }
 
-    /// Starts an operation at this entry. Below [`features::OPERATIONS`] it does nothing.
+    /// Starts an operation at this entry. Below [`legacy::OPERATIONS`] it does nothing.
     pub(crate) fn start_operation(
         &mut self,
         context: &ApplyContext,
         kind: OperationKind,
     ) -> Result<(), ControlRejection> {
-        if self.level() < features::OPERATIONS {
+        if self.level() < legacy::OPERATIONS {
             return Ok(());
         }
         self.admin_operations.check_start(&kind)?;
@@ -285,7 +285,7 @@ impl ControlState {
     }
 
     /// Registers in `admin_operations` a restore that began before the cluster reached the format level
-    /// [`features::OPERATIONS`].
+    /// [`legacy::OPERATIONS`].
     pub(crate) fn adopt_restore(&mut self) {
         let restores = &self.restores;
         let Some(restore) = &restores.under_way else { return };

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::SetWeigher;
-use crate::features;
+use crate::legacy;
 use crate::level::FormatLevel;
 use crate::operation::{ApplyContext, AuditSummary, Operation};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -18,7 +18,7 @@ pub struct ConfigureWeigher {
 
 impl Operation for ConfigureWeigher {
     fn level(&self) -> FormatLevel {
-        features::LOAD_REPORTS
+        legacy::LOAD_REPORTS
     }
 
     fn apply(

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
 use crate::events::Event;
-use crate::features;
+use crate::legacy;
 use crate::level::FormatLevel;
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -36,7 +36,7 @@ impl Operation for RaiseLevel {
             return Err(ControlRejection::NotProven { node, level });
         }
         state.level = level;
-        if active < features::OPERATIONS && level >= features::OPERATIONS {
+        if active < legacy::OPERATIONS && level >= legacy::OPERATIONS {
             state.adopt_restore();
         }
         state.record_event(context.index, Event::FormatsRaised { level });

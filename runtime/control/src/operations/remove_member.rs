@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
 use crate::events::Event;
-use crate::features;
+use crate::legacy;
 use crate::level::FormatLevel;
 use crate::member::MembershipState;
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
@@ -30,7 +30,7 @@ impl Operation for RemoveMember {
     ) -> Result<ControlOutcome, ControlRejection> {
         let RemoveMember { node, force } = *self;
         let membership_state = state.member_mut(node)?.standing;
-        let has_member_checks = state.level() >= features::MEMBER_CHECKS;
+        let has_member_checks = state.level() >= legacy::MEMBER_CHECKS;
         if has_member_checks && membership_state != MembershipState::Pending {
             state.check_other_active_member(node)?;
         }

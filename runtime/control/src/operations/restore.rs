@@ -22,7 +22,7 @@ use shardloom_sharding::ids::ShardId;
 
 use crate::admin_operations::{EndReason, OperationKind};
 use crate::events::Event;
-use crate::features;
+use crate::legacy;
 use crate::level::{self, FormatLevel};
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -165,7 +165,7 @@ impl ControlState {
             return Ok(());
         }
         let Restore { backup, names, .. } = self.restores.running(restore)?.clone();
-        if self.level() >= features::STATES_PAUSE {
+        if self.level() >= legacy::STATES_PAUSE {
             self.paused.extend(names.keys().cloned());
         }
         let mut workloads = Vec::new();

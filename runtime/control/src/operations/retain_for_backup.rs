@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::retain_messages::RetainMessages;
 use crate::admin_operations::{AdminOperation, BACKUPS_MAX, EndReason, OperationError, OperationKind};
-use crate::features;
+use crate::legacy;
 use crate::level::FormatLevel;
 use crate::operation::{ApplyContext, AuditSummary, Operation};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -58,7 +58,7 @@ impl ControlState {
     /// explicitly. Only such clients report a directory. After an abort, a renewal is rejected instead.
     fn is_late_renewal(&self, context: &ApplyContext, retain: &RetainForBackup) -> bool {
         let is_renewal = retain.until.is_some() && context.last_seen_index.is_none();
-        self.level() >= features::LATE_BACKUP_RENEWALS
+        self.level() >= legacy::LATE_BACKUP_RENEWALS
             && is_renewal
             && self.admin_operations.by_token(retain.backup).is_none()
             && self.admin_operations.ended_by_token(retain.backup).is_some_and(|record| {

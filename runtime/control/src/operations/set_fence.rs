@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::features;
+use crate::legacy;
 use crate::level::FormatLevel;
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
@@ -19,7 +19,7 @@ pub struct SetFence {
 
 impl Operation for SetFence {
     fn level(&self) -> FormatLevel {
-        features::FENCES
+        legacy::FENCES
     }
 
     fn apply(

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
 use crate::events::Event;
-use crate::features;
+use crate::legacy;
 use crate::level::FormatLevel;
 use crate::member::MembershipState;
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
@@ -30,7 +30,7 @@ impl Operation for SetMemberStatus {
     ) -> Result<ControlOutcome, ControlRejection> {
         let SetMemberStatus { node, standing } = *self;
         let previous_state = state.member_mut(node)?.standing;
-        if state.level() >= features::MEMBER_CHECKS && standing == MembershipState::Draining {
+        if state.level() >= legacy::MEMBER_CHECKS && standing == MembershipState::Draining {
             if previous_state == MembershipState::Pending {
                 return Err(ControlRejection::NotAdded { node });
             }

@@ -31,7 +31,6 @@ fn identity(principal: &str) -> Identity {
     };
     let credentials = match principal {
         "a node" => return Identity::Node(NodeId(7)),
-        "a client of an older node" => return Identity::PreAuthorized(Some("token:shop".into())),
         "nobody" => Credentials::Nothing,
         "a revoked token" => Credentials::Token(REVOKED),
         "the token team" => Credentials::Token(TEAM),

@@ -33,9 +33,6 @@ use crate::view::{View, Workload};
 pub enum Identity {
     /// A client, with the credentials that it presented.
     Client(Credentials),
-    /// A client that another node has authorized, as nodes do below format level 9. Holds the caller name
-    /// that components see.
-    PreAuthorized(Option<String>),
     /// A node of this cluster.
     Node(NodeId),
     /// A client of a removed node, whose claims about credentials are no longer trusted.
@@ -277,7 +274,7 @@ enum Principal {
     Anonymous,
     Token { name: String, role: TokenRole, limits: Arc<TokenLimits> },
     Subject(String),
-    PreAuthorized(String),
+    GatewayUser(String),
     Node(NodeId),
 }
 
@@ -304,15 +301,9 @@ pub fn check_access<T: Protected>(
         (AccessPolicy::Ambiguous, _) => return Err(AccessError::AmbiguousPath),
         (AccessPolicy::Nodes, Identity::Node(node)) => Principal::Node(*node),
         (AccessPolicy::Nodes, _) | (_, Identity::Node(_)) => return Err(AccessError::NodesOnly),
-        (AccessPolicy::Role(..), Identity::PreAuthorized(_)) => {
-            return Err(AccessError::MissingCredentials("this cluster".into()));
-        }
-        (_, Identity::PreAuthorized(name)) => {
-            name.clone().map_or(Principal::Anonymous, Principal::PreAuthorized)
-        }
         (_, Identity::Client(Credentials::Gateway(caller))) => {
             action.check_gateway(&caller.gateway)?;
-            caller.name().map_or(Principal::Anonymous, Principal::PreAuthorized)
+            caller.name().map_or(Principal::Anonymous, Principal::GatewayUser)
         }
         (AccessPolicy::Open, Identity::Client(Credentials::Nothing)) => Principal::Anonymous,
         (AccessPolicy::Open, Identity::Client(credentials)) => {
@@ -353,7 +344,7 @@ impl Permitted<RunRequest> {
         match &self.principal {
             Principal::Token { name, .. } => Some(format!("token:{name}")),
             Principal::Subject(subject) => Some(format!("jwt:{subject}")),
-            Principal::PreAuthorized(name) => Some(name.clone()),
+            Principal::GatewayUser(name) => Some(name.clone()),
             Principal::Anonymous | Principal::Node(_) => None,
         }
     }
@@ -378,7 +369,7 @@ impl Permitted<ClusterAction> {
         match &self.principal {
             Principal::Token { name, .. } => Author::Token(name.clone()),
             Principal::Node(node) => Author::Node(*node),
-            Principal::Anonymous | Principal::Subject(_) | Principal::PreAuthorized(_) => {
+            Principal::Anonymous | Principal::Subject(_) | Principal::GatewayUser(_) => {
                 unreachable!("only tokens and nodes can be authorized for a cluster action")
             }
         }

@@ -71,10 +71,9 @@ impl Permitted<ClusterAction> {
     pub fn limits(&self) -> Option<&TokenLimits> {
         match &self.principal {
             Principal::Token { limits, .. } => Some(limits),
-            Principal::Anonymous
-            | Principal::Subject(_)
-            | Principal::PreAuthorized(_)
-            | Principal::Node(_) => None,
+            Principal::Anonymous | Principal::Subject(_) | Principal::GatewayUser(_) | Principal::Node(_) => {
+                None
+            }
         }
     }
 

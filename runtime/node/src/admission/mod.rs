@@ -14,7 +14,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use futures::future::join_all;
-use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::admission::{AuthMode, CallLimit, KeyLimit};
 use shardloom_protocol::credentials::{Credentials, VerifiedClaims};
 use shardloom_protocol::digest::Digest;
@@ -79,20 +78,14 @@ impl Admission {
         cluster: &ClusterClient,
         workload: &Workload,
         key: &str,
-        format_level: FormatLevel,
     ) -> Result<Option<KeyPermit>, Problem> {
-        let is_counted_here =
-            |limit: &KeyLimit| is_concurrency_limit(limit) || format_level < features::OWNER_AUTH;
         let mut rechecked = Vec::new();
         loop {
-            let limit_error = match enter(&self.limiter, workload, key, is_counted_here) {
+            let limit_error = match enter(&self.limiter, workload, key, is_concurrency_limit) {
                 Ok(permit) => return Ok(permit),
                 Err(limit_error) => limit_error,
             };
-            if format_level < features::RECHECK
-                || limit_error.reporters.is_empty()
-                || rechecked.contains(&limit_error.limit)
-            {
+            if limit_error.reporters.is_empty() || rechecked.contains(&limit_error.limit) {
                 return Err(too_many_calls(workload, &limit_error));
             }
             let (Ok(_permit), Some(prefix)) = (self.rechecks.try_acquire(), limit_error.limit.group(key))

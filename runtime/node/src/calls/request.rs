@@ -7,7 +7,6 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use parking_lot::Mutex;
 use shardloom_api::location::CallCause;
-use shardloom_control::{FormatLevel, features};
 use shardloom_host::BodyStreams;
 use shardloom_objects::timers::{MESSAGES, RESTORING, is_internal};
 use shardloom_protocol::call::{Call, GuestReply, GuestRequest};
@@ -238,24 +237,14 @@ impl CallKind {
     }
 
     /// Builds the request to the shard's owner.
-    pub fn to_peer_request(&self, call: Call, identity: &Identity, format_level: FormatLevel) -> PeerRequest {
+    pub fn to_peer_request(&self, call: Call, identity: &Identity) -> PeerRequest {
         let client_call = |call| match identity {
             Identity::Client(credentials) => ClientCall { call, shown: credentials.clone() },
-            Identity::PreAuthorized(_) | Identity::Node(_) | Identity::ViaRemovedNode => {
-                ClientCall { call, shown: Credentials::Nothing }
-            }
+            Identity::Node(_) | Identity::ViaRemovedNode => ClientCall { call, shown: Credentials::Nothing },
         };
         let live = |request| PeerRequest::Live(Box::new(request));
         match self {
-            CallKind::Call | CallKind::Send if format_level >= features::OWNER_AUTH => {
-                let call = Box::new(client_call(call));
-                if matches!(self, CallKind::Send) {
-                    PeerRequest::ClientSend(call)
-                } else {
-                    PeerRequest::ClientCall(call)
-                }
-            }
-            CallKind::Call => PeerRequest::Call(call),
+            CallKind::Call => PeerRequest::ClientCall(Box::new(client_call(call))),
             CallKind::EditRows(changes) => {
                 PeerRequest::EditObject(Box::new(ObjectEdit { call, changes: changes.to_vec() }))
             }
@@ -283,7 +272,7 @@ impl CallKind {
             CallKind::Deliver(delivery) => {
                 PeerRequest::Deliver(Box::new(DeliveryCall { call, delivery: Delivery::clone(delivery) }))
             }
-            CallKind::Send => PeerRequest::Send(call),
+            CallKind::Send => PeerRequest::ClientSend(Box::new(client_call(call))),
             CallKind::Query(query) => {
                 live(LiveRequest::Question(client_call(call), QuerySource::clone(query)))
             }
@@ -348,23 +337,16 @@ impl Drop for OpenRequest {
 /// The streamed bodies of one call, which can be taken only once.
 pub struct StreamedBodies {
     streams: Mutex<Option<BodyStreams>>,
-    path_and_query: String,
 }
 
 impl StreamedBodies {
-    /// `path_and_query` is from the original request.
-    pub fn new(streams: BodyStreams, path_and_query: String) -> StreamedBodies {
-        StreamedBodies { streams: Mutex::new(Some(streams)), path_and_query }
+    pub fn new(streams: BodyStreams) -> StreamedBodies {
+        StreamedBodies { streams: Mutex::new(Some(streams)) }
     }
 
     /// Takes the bodies, to pass them to a guest or forward them.
     pub fn take(&self) -> Option<BodyStreams> {
         self.streams.lock().take()
-    }
-
-    /// Returns the path and query of the original request.
-    pub fn path_and_query(&self) -> &str {
-        &self.path_and_query
     }
 
     pub fn is_taken(&self) -> bool {

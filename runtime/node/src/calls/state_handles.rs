@@ -26,9 +26,6 @@ use crate::cluster::workload_state::WorkloadState;
 use crate::guests;
 use crate::view::{View, Workload, WorkloadRevision};
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::calls::opened_states";
-
 /// The state that a workload's calls share on one shard, in one epoch.
 pub struct StateHandle {
     pub shard: ShardId,
@@ -139,7 +136,7 @@ impl StateHandle {
             return;
         }
         if let Err(error) = self.count_quota_exempt().await {
-            tracing::debug!(target: LOG_TARGET, workload = workload.name, %error, "failed to measure stored replies");
+            tracing::debug!(workload = workload.name, %error, "failed to measure stored replies");
         }
         if self.view.bytes_without_history().saturating_add(limits.batch_bytes) <= limits.state_bytes
             || self.counted.swap(true, Ordering::Relaxed)
@@ -147,7 +144,7 @@ impl StateHandle {
             return;
         }
         if let Err(error) = self.state.recount(&self.namespace).await {
-            tracing::debug!(target: LOG_TARGET, workload = workload.name, %error, "failed to measure state size");
+            tracing::debug!(workload = workload.name, %error, "failed to measure state size");
         }
     }
 

@@ -5,11 +5,8 @@ use std::collections::BTreeMap;
 use shardloom_api::nodes::Build;
 use shardloom_api::status::Formats;
 use shardloom_cluster::control_log::builds::{MemberBuild, describe_blockers};
-use shardloom_cluster::control_log::writer::LEVEL_RAISE_TIMEOUT;
 use shardloom_cluster::formats::highest;
-use shardloom_control::FormatLevel;
 use shardloom_sharding::ids::NodeId;
-use tokio::time::Instant;
 
 use super::ClusterClient;
 use crate::view::View;
@@ -30,28 +27,6 @@ pub fn format_status(view: &View, builds: &BTreeMap<NodeId, MemberBuild>) -> For
     let waits_for =
         if view.format_level < highest() { describe_blockers(builds, highest()) } else { Vec::new() };
     Formats { level: view.format_level.0, readable: highest().0, waits_for }
-}
-
-/// Waits until the cluster reaches a format level, which happens seconds after its last node can read it.
-/// Fails with a human-readable message if some nodes cannot.
-pub async fn wait_for_level(cluster: &ClusterClient, level: FormatLevel) -> Result<(), String> {
-    let deadline = Instant::now() + LEVEL_RAISE_TIMEOUT;
-    let view = cluster.view();
-    if view.format_level >= level {
-        return Ok(());
-    }
-    let waits_for = describe_blockers(&collect_builds(cluster, &view).await, level);
-    if waits_for.is_empty()
-        && cluster.view_when(|view| view.format_level >= level, deadline).await.format_level >= level
-    {
-        return Ok(());
-    }
-    let now = cluster.view().format_level;
-    let message = format!(
-        "this feature requires format {level}, but the cluster is at {now} until all of its nodes are \
-         upgraded"
-    );
-    Err(if waits_for.is_empty() { message } else { format!("{message}: {}", waits_for.join(", ")) })
 }
 
 /// Returns a node's build, if the node reported one.

@@ -9,7 +9,7 @@ use shardloom_cluster::control_log::writer::WriteError;
 use shardloom_cluster::voting::step_down::StepDownError;
 use shardloom_cluster::{CreateTokenError, clock};
 use shardloom_control::operations::Note;
-use shardloom_control::{ControlCommand, ControlOutcome, ControlRejection, ControlReply, features};
+use shardloom_control::{ControlCommand, ControlOutcome, ControlRejection, ControlReply};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::rpc;
@@ -21,9 +21,6 @@ use super::ClusterClient;
 use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
 
-/// How long a write waits for the other nodes at format levels where leases do not wait for entries to be
-/// applied.
-const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The delay before retrying a node that did not reply.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
@@ -130,9 +127,7 @@ impl ClusterClient {
     /// Waits until every node has applied an entry of the control log, or has lost its lease.
     pub async fn await_applied(&self, index: u64) {
         let view = self.view();
-        // Below this level, leases do not wait for entries to be applied.
-        let wait =
-            if view.format_level >= features::OWNER_AUTH { view.lease_expiry_wait } else { APPLY_TIMEOUT };
+        let wait = view.lease_expiry_wait;
         let deadline = Instant::now() + wait;
         let wait_ms = u32::try_from(wait.as_millis()).unwrap_or(u32::MAX);
         let recently_unreachable = |node: &NodeId| {

@@ -18,9 +18,6 @@ use crate::config::limits::{Limits, Timings};
 use crate::server::NodeServer;
 use crate::server::shutdown::Shutdown;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::front::serve";
-
 /// One connection may leave unread at most the in-flight byte limit divided by this.
 const UNREAD_DIVISOR: u64 = 8;
 /// Range of the HTTP/2 connection window. The protocol allows no larger window, and a smaller one would be
@@ -75,7 +72,7 @@ pub(super) fn connection_limits(
     let connections = limits.connections_max.min(descriptors_for_clients(limits));
     if connections < limits.connections_max {
         let configured_max = limits.connections_max;
-        tracing::warn!(target: LOG_TARGET,
+        tracing::warn!(
             "client connections are limited to {connections}, not {configured_max}: raise the open file limit \
              (ulimit -n, LimitNOFILE)"
         );

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_host as host;
-use shardloom_protocol::call::{CALLER, Call};
+use shardloom_protocol::call::Call;
 use shardloom_protocol::credentials::{ClientCall, Credentials};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::live::LiveRequest;
@@ -22,10 +22,10 @@ use crate::calls::request::CallKind;
 use crate::calls::router::{relays, streams};
 use crate::ingress::peer_api;
 use crate::objects::{history, inspect, live, messages, sizes, timers};
-use crate::operate::backup::{self, database_export, restore, restore_by_shard};
+use crate::operate::backup::{self, database_export, restore};
 use crate::operate::components::missing;
 use crate::operate::deploy::{comparison, sample_keys};
-use crate::operate::state::{deletion, row_removal, usage};
+use crate::operate::state::{deletion, usage};
 use crate::operate::status::{serving, state_limit};
 use crate::operate::{fence, weigh};
 use crate::server::NodeServer;
@@ -36,10 +36,7 @@ const AWAIT_APPLIED_TIMEOUT: Duration = Duration::from_secs(10);
 /// Returns whether a request is allowed from a removed node. Anyone may make calls, and a call that a node
 /// forwards in its last seconds should still be answered.
 fn is_call(request: &PeerRequest) -> bool {
-    matches!(
-        request,
-        PeerRequest::Call(_) | PeerRequest::ClientCall(_) | PeerRequest::ClientSend(_) | PeerRequest::Clock
-    )
+    matches!(request, PeerRequest::ClientCall(_) | PeerRequest::ClientSend(_) | PeerRequest::Clock)
 }
 
 impl NodeServer {
@@ -95,18 +92,11 @@ impl NodeServer {
     /// Extracts a forwarded call and its client's identity. An identity claimed by a removed node is
     /// rejected.
     fn client_call(&self, peer: NodeId, request: PeerRequest) -> Option<(Call, Identity)> {
-        let (call, identity) = match request {
-            PeerRequest::Call(call) | PeerRequest::Send(call) => {
-                let name = call.request.headers.iter().find(|(name, _)| name == CALLER);
-                let name = name.map(|(_, name)| name.clone());
-                (call, Identity::PreAuthorized(name))
-            }
-            PeerRequest::ClientCall(credentials) | PeerRequest::ClientSend(credentials) => {
-                let ClientCall { call, shown: credentials } = *credentials;
-                (call, Identity::Client(credentials))
-            }
-            _ => return None,
+        let (PeerRequest::ClientCall(client) | PeerRequest::ClientSend(client)) = request else {
+            return None;
         };
+        let ClientCall { call, shown: credentials } = *client;
+        let identity = Identity::Client(credentials);
         let anonymous = Identity::Client(Credentials::Nothing);
         let is_trusted = identity == anonymous || !self.cluster.is_removed(peer);
         Some((call, if is_trusted { identity } else { Identity::ViaRemovedNode }))
@@ -128,9 +118,7 @@ impl NodeServer {
     /// call.
     async fn serve_peer(&self, peer: NodeId, request: PeerRequest) -> PeerReply {
         match request {
-            PeerRequest::Call(_) | PeerRequest::ClientCall(_) => {
-                self.handle_client_call(peer, CallKind::Call, request).await
-            }
+            PeerRequest::ClientCall(_) => self.handle_client_call(peer, CallKind::Call, request).await,
             PeerRequest::Component(component) => {
                 PeerReply::Component(Box::pin(self.component(component)).await)
             }
@@ -236,7 +224,7 @@ impl NodeServer {
                 let kind = CallKind::Deliver(Arc::new(delivery.delivery));
                 self.handle_internal_call(peer, delivery.call, kind).await
             }
-            PeerRequest::Send(_) | PeerRequest::ClientSend(_) => {
+            PeerRequest::ClientSend(_) => {
                 Box::pin(self.handle_client_call(peer, CallKind::Send, request)).await
             }
             PeerRequest::Messages(params) => {
@@ -293,14 +281,8 @@ impl NodeServer {
                 PeerReply::Plan(Box::pin(self.cluster.plan(params)).await.map(Box::new))
             }
             PeerRequest::Order(order) => PeerReply::Order(self.cluster.execute_plan(order).await),
-            PeerRequest::EraseState(name) => {
-                PeerReply::ErasedState(Box::pin(row_removal::erase_local(self, &name)).await)
-            }
             PeerRequest::DeleteState { name, deleted } => {
                 PeerReply::DeletedState(Box::pin(deletion::remove_local(self, &name, deleted)).await)
-            }
-            PeerRequest::RestoreShard(step) => {
-                PeerReply::RestoreShard(Box::pin(restore_by_shard::restore_local(self, step)).await)
             }
         }
     }

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures::future::join_all;
-use shardloom_control::features;
 use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
@@ -26,9 +25,6 @@ pub async fn run(server: &NodeServer) {
     loop {
         sleep(INTERVAL).await;
         let view = server.cluster.view();
-        if view.format_level < features::NOTICES {
-            continue;
-        }
         let peers = view.members.keys().copied().filter(|node| *node != view.this_node);
         cursors = peers.map(|node| (node, cursors.get(&node).copied().unwrap_or(0))).collect();
         let live: Vec<NodeId> = view.live_nodes().collect();

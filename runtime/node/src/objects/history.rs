@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use shardloom_control::features;
 use shardloom_objects::history;
 use shardloom_objects::rows::HISTORY_HEADS;
 use shardloom_protocol::peer::rpc;
@@ -146,7 +145,7 @@ pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
     if recorded_workloads(view).is_empty() {
         return Vec::new();
     }
-    let nodes = view.live_nodes_supporting(features::OBJECT_COMMANDS);
+    let nodes = view.live_nodes().collect();
     let local = || async { local_losses(server) };
     let replies =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::HistoryLosses, REPLY_TIMEOUT, local).await;

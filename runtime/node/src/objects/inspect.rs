@@ -12,10 +12,9 @@ use shardloom_api::objects::{
     DatabaseSummary, Erased, ObjectListQuery, Objects, Row, RowChange, RowPatch, RowPatchResult, Rows,
     RowsQuery,
 };
-use shardloom_control::{FormatLevel, features};
 use shardloom_host::{StateError, StateView as _};
 use shardloom_objects::object::{self, ObjectState};
-use shardloom_objects::rows::{ERASED_SINCE, next_key};
+use shardloom_objects::rows::next_key;
 use shardloom_objects::sql_pages::{self, Head};
 use shardloom_objects::timers::ERASING;
 use shardloom_objects::{extract, key_layout, staged_restore};
@@ -37,7 +36,6 @@ use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::object_key;
 use crate::calls::request::CallKind;
 use crate::calls::task::ROWS_DELETED_HEADER;
-use crate::cluster::builds;
 use crate::cluster::state::{ShardState, ShardWriteError};
 use crate::cluster::workload_state::WorkloadState;
 use crate::guests;
@@ -137,12 +135,6 @@ fn first_object(
 /// workload does not exist or uses shard scope, or if the shard is not being served.
 pub async fn rows(server: &NodeServer, name: &str, query: RowsQuery) -> Result<Rows, Problem> {
     let after = query.after.as_deref().map(unescape).transpose()?;
-    if query.reverse {
-        let is_reached = builds::wait_for_level(&server.cluster, features::REVERSE_ROWS).await;
-        is_reached.map_err(|message| {
-            Problem::new(Code::Refused, format!("cannot list rows in reverse: {message}"))
-        })?;
-    }
     let order = if query.reverse { RowOrder::Descending } else { RowOrder::Ascending };
     let (mut rows, is_full) = stored_rows(server, name, &query.key, after, order).await?;
     let cursor =
@@ -280,42 +272,24 @@ pub async fn edit_rows(
     let action = format!("change {count} row(s) of {key:?} in {name}");
     let reply =
         run_audited(server, authorization, action, name, key, CallKind::EditRows(Arc::new(changes))).await?;
-    // An owner on an older build does not report the count.
+
     Ok(RowPatchResult {
         changes: String::from_utf8_lossy(&reply.body).parse().unwrap_or(count),
         restore_point: restore_point(&reply),
     })
 }
 
-/// Replaces an object's rows with those from a backup, atomically and through its call queue. Below format
-/// level 10, messages and idempotency records are skipped, which the client can see from the number of
-/// changes.
-///
-/// Fails like [`rows`], and if the rows are too many or do not belong to the object.
+/// Replaces an object's rows with those from a backup, atomically and through its call queue.
 pub async fn replace(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     name: &str,
     key: &str,
-    mut rows: Vec<StateRow>,
+    rows: Vec<StateRow>,
 ) -> Result<RowPatchResult, Problem> {
     object_scoped_workload(server, name)?;
-    require_format_level(server).await?;
     if !rows.iter().all(|row| extract::is_valid_row(key, &row.key, &row.value)) {
         return Err(Problem::new(Code::BadRequest, format!("some of these rows do not belong to {key:?}")));
-    }
-    if rows.iter().any(|row| extract::is_shared_row(&row.key))
-        && let Err(reason) = builds::wait_for_level(&server.cluster, FormatLevel(extract::SHARED_SINCE)).await
-    {
-        // An owner of an older build would store them as values.
-        rows.retain(|row| !extract::is_shared_row(&row.key));
-        if rows.is_empty() {
-            let detail = format!(
-                "the backup of {key:?} contains nothing but messages, and restoring messages needs a \
-                 cluster upgrade: {reason}"
-            );
-            return Err(Problem::new(Code::Refused, detail));
-        }
     }
     let (changes, action) = (rows.len(), format!("restore {key:?} in {name} from a backup"));
     let rows = rows.into_iter().map(|row| (row.key, Some(row.value))).collect();
@@ -333,7 +307,6 @@ pub async fn erase(
     key: &str,
 ) -> Result<Erased, Problem> {
     object_scoped_workload(server, name)?;
-    require_format_level(server).await?;
     let action =
         format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
     let reply = run_audited(server, authorization, action, name, key, CallKind::Erase).await?;
@@ -356,11 +329,6 @@ async fn wait_for_deletion(server: &NodeServer, name: &str, key: &str) {
     {
         sleep(DELETION_RETRY_DELAY).await;
     }
-}
-
-async fn require_format_level(server: &NodeServer) -> Result<(), Problem> {
-    let is_reached = builds::wait_for_level(&server.cluster, FormatLevel(ERASED_SINCE)).await;
-    is_reached.map_err(|message| Problem::new(Code::Refused, message))
 }
 
 /// Validates an edit and returns its changes, keyed relative to the object.

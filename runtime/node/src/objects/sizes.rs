@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shardloom_api::objects::{ObjectListQuery, Objects};
-use shardloom_control::features;
 use shardloom_objects::{StateError, history, object_size};
 use shardloom_protocol::objects::{ObjectsRequest, SizeSubject, SizesRequest};
 use shardloom_protocol::peer::{NodePage, rpc};
@@ -13,7 +12,6 @@ use super::inspect;
 use super::paging::{self, PagedRow};
 use crate::calls::lookup::{check_not_restoring, lookup_workload, shard_of};
 use crate::calls::state_handles::StateHandle;
-use crate::cluster::builds;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -45,8 +43,7 @@ pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Re
     inspect::object_scoped_workload(server, name)?;
     let limit = paging::page_size(query.limit);
     let page = ObjectsRequest { workload: name.to_owned(), prefix: query.prefix, after: query.after, limit };
-    let is_reached = builds::wait_for_level(&server.cluster, features::OBJECT_COMMANDS).await;
-    is_reached.map_err(|message| Problem::new(Code::Refused, message))?;
+
     let view = server.cluster.view();
     let request = SizesRequest { page, subject };
     let local = || local_page(server, &request);

@@ -8,7 +8,6 @@ use std::time::Duration;
 use shardloom_api::sql::{
     JsonSqlValue, LIST_TABLES, SqlRequest, SqlResult, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX,
 };
-use shardloom_control::features;
 use shardloom_protocol::objects::ObjectCommand;
 use shardloom_protocol::sql::{SqlCommand, SqlReply};
 
@@ -17,7 +16,6 @@ use super::internal_call::{exchange, restore_point};
 use crate::access::AuthorizedAction;
 use crate::calls::object_key;
 use crate::calls::request::CallKind;
-use crate::cluster::builds;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -25,11 +23,9 @@ use crate::server::NodeServer;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Checks that an object can have a database.
-pub async fn check_target(server: &NodeServer, name: &str, key: &str) -> Result<(), Problem> {
+pub fn check_target(server: &NodeServer, name: &str, key: &str) -> Result<(), Problem> {
     object_scoped_workload(server, name)?;
-    object_key::check(key)?;
-    let is_reached = builds::wait_for_level(&server.cluster, features::SQL_COMMANDS).await;
-    is_reached.map_err(|message| Problem::new(Code::Refused, format!("cannot use SQL: {message}")))
+    object_key::check(key)
 }
 
 /// Validates a request, and returns the command for the owner.
@@ -81,10 +77,7 @@ pub async fn run_command(
     key: &str,
     command: ObjectCommand,
 ) -> Result<Bytes, Problem> {
-    object_scoped_workload(server, name)?;
-    object_key::check(key)?;
-    let is_reached = builds::wait_for_level(&server.cluster, features::OBJECT_COMMANDS).await;
-    is_reached.map_err(|message| Problem::new(Code::Refused, message))?;
+    check_target(server, name, key)?;
     Ok(exchange(server, name, key, CallKind::Command(Arc::new(command)), START_TIMEOUT).await?.body)
 }
 

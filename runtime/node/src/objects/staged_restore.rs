@@ -4,9 +4,6 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use shardloom_api::objects::{StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
-use shardloom_control::FormatLevel;
-use shardloom_control::features;
-use shardloom_objects::rows::STAGED_SINCE;
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
 
@@ -14,7 +11,6 @@ use super::inspect::object_scoped_workload;
 use super::internal_call::{restore_point, run, run_audited};
 use crate::access::AuthorizedAction;
 use crate::calls::request::CallKind;
-use crate::cluster::builds;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -34,14 +30,6 @@ pub async fn run_request(
 ) -> Result<StagedRestoreResult, Problem> {
     object_scoped_workload(server, name)?;
     let action = to_action(&query, rows).map_err(|reason| Problem::new(Code::BadRequest, reason))?;
-    let level = if query.rewind.is_some() || query.migration {
-        features::OBJECT_COMMANDS
-    } else {
-        FormatLevel(STAGED_SINCE)
-    };
-    builds::wait_for_level(&server.cluster, level).await.map_err(|reason| {
-        Problem::new(Code::Refused, format!("cannot restore an object in parts: {reason}"))
-    })?;
     let (key, kind) = (&query.key, CallKind::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
     if query.step != StagedRestoreStep::Commit {
         return Ok(StagedRestoreResult {

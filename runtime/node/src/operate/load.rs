@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shardloom_control::features;
 use shardloom_protocol::load::{
     KeyReport, LoadRates, ShardReport, ShardSize, SummaryRequest, WorkloadReport,
 };
@@ -42,7 +41,7 @@ pub async fn collect(
         Some(shard) => view.map.owner(shard) == Some(*node),
         None => view.map.owned(*node) > 0,
     };
-    let nodes = view.live_nodes_supporting(features::LOAD_REPORTS).into_iter().filter(is_owner).collect();
+    let nodes = view.live_nodes().filter(is_owner).collect();
     let (query, local) =
         (rpc::LoadSummary(request.clone()), || async { server.load_reporter(view).summary(request) });
     let mut load = ClusterLoad::default();

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use shardloom_control::ControlCommand;
 use shardloom_control::operations::ChangeSecrets;
 use shardloom_control::secrets::SECRET_NAME_BYTES_MAX;
-use shardloom_control::{ControlCommand, features};
 use shardloom_protocol::peer::rpc;
 use shardloom_protocol::secret_keys::SecretKey;
 use shardloom_transport::TrafficClass;
@@ -37,15 +37,6 @@ pub async fn change(
     remove: BTreeSet<String>,
 ) -> Result<(), Problem> {
     check(workload, &set, &remove)?;
-    let view = server.cluster.view();
-    if view.format_level < features::SECRETS {
-        let message = format!(
-            "secrets require format {}, but the cluster is at {}: upgrade all nodes first",
-            features::SECRETS,
-            view.format_level
-        );
-        return Err(Problem::new(Code::Refused, message));
-    }
     let internal_error = |message: String| Problem::new(Code::Internal, message);
     let (mut keys, mut sealed_values) = (Vec::new(), BTreeMap::new());
     for (name, value) in set {

@@ -1,11 +1,11 @@
 //! Undeploys a workload, and optionally deletes its state.
 
+use shardloom_control::ControlCommand;
 use shardloom_control::operations::{AdminStep, DeleteState, RemoveWorkload};
-use shardloom_control::{ControlCommand, features};
 
 use super::deploy::is_valid_name;
+use super::state::deletion;
 use super::state::usage::collect_usage;
-use super::state::{deletion, row_removal};
 use crate::access::AuthorizedAction;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -43,10 +43,7 @@ pub async fn undeploy(
                 .await?;
             Ok(0)
         }
-        UndeployMode::DeleteState { since } if server.cluster.view().format_level >= features::DELETION => {
-            delete_state(server, authorization, &name, since).await
-        }
-        UndeployMode::DeleteState { .. } => undeploy_and_erase(server, authorization, name).await,
+        UndeployMode::DeleteState { since } => delete_state(server, authorization, &name, since).await,
     }
 }
 
@@ -73,31 +70,4 @@ async fn delete_state(
     };
     let deletion_index = server.cluster.write_and_await_all_nodes(authorization, command).await?.index;
     deletion::remove(server, name, deletion_index).await
-}
-
-/// Fallback for clusters whose members may not support state deletion entries. Undeploys the workload and
-/// then removes its rows, which stay visible until they are removed.
-async fn undeploy_and_erase(
-    server: &NodeServer,
-    authorization: &AuthorizedAction,
-    name: String,
-) -> Result<u64, Problem> {
-    let view = server.cluster.view();
-    let is_deployed = view.workloads.contains_key(&name);
-    if is_deployed || !view.undeployed_shard_functions.contains_key(&name) {
-        server
-            .cluster
-            .write_and_await_all_nodes(
-                authorization,
-                ControlCommand::RemoveWorkload(RemoveWorkload { name: name.clone() }),
-            )
-            .await?;
-    }
-    let erase_result = row_removal::erase(server, &name).await;
-    let error_detail = erase_result.as_ref().err().map(|problem| problem.detail.clone());
-    server
-        .cluster
-        .record_audit(authorization, format!("delete the state of {name}"), None, error_detail)
-        .await;
-    erase_result
 }

@@ -10,9 +10,6 @@ pub(crate) enum ComponentReadiness {
     Ready,
     /// Another node can run more workloads.
     Behind,
-    /// The node cannot run some workload, and cannot ask the others below format level 10. It gives up its
-    /// shards if the planner finds other owners, but stays ready, since all nodes may be in this state.
-    Unranked,
 }
 
 impl ComponentReadiness {
@@ -28,7 +25,7 @@ impl ComponentReadiness {
                 "the node has not compiled a deployed component that other nodes can run: see its log, or \
                  `shardloom status`",
             ),
-            ComponentReadiness::Ready | ComponentReadiness::Unranked => None,
+            ComponentReadiness::Ready => None,
         }
     }
 }

@@ -505,10 +505,4 @@ impl View {
     pub fn live_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.iter().filter(|(_, member)| member.live).map(|(node, _)| *node)
     }
-
-    /// Returns the live nodes that can answer a request of this format level. Until the cluster reaches the
-    /// level, only this node is known to.
-    pub fn live_nodes_supporting(&self, level: FormatLevel) -> Vec<NodeId> {
-        self.live_nodes().filter(|node| *node == self.this_node || self.format_level >= level).collect()
-    }
 }

@@ -12,6 +12,7 @@ use ring::signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair};
 use serde_json::{Value, json};
 use shardloom_protocol::call::{Call, CallReply, GuestRequest};
 use shardloom_protocol::credentials::{ClientCall, Credentials};
+use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
@@ -245,7 +246,9 @@ async fn removed_node_cannot_vouch_for_callers() {
     };
     let anonymous: fn(Call) -> PeerRequest =
         |call| PeerRequest::ClientCall(Box::new(ClientCall { call, shown: Credentials::Nothing }));
-    let vouched: fn(Call) -> PeerRequest = PeerRequest::Call;
+    let vouched: fn(Call) -> PeerRequest = |call| {
+        PeerRequest::ClientCall(Box::new(ClientCall { call, shown: Credentials::Token(Digest([1; 32])) }))
+    };
     // A client with valid credentials must be able to retry on another node.
     for (wrap, expected) in [(vouched, "no-leader"), (anonymous, "unauthenticated")] {
         let deadline = Instant::now() + Duration::from_secs(60);

@@ -8,28 +8,29 @@ use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState}
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 use shardloom_sharding::ids::ShardId;
 
-use crate::client::{Client, Reply};
+use crate::client::Client;
 use crate::guests::guest;
 use crate::test_cluster::TestCluster;
 
 const SHARD: ShardId = ShardId(1);
 
-/// Sends one step of a shard restore, as first-version clients do.
-async fn restore_step(cluster: &TestCluster, step: &str, rows: &[u8]) -> Reply {
-    let backup = "07".repeat(32);
-    let path = format!("/v1/admin/restore/shards/{SHARD}?backup={backup}&step={step}");
-    let reply = cluster.client(0).admin("POST", &path, rows).await;
-    assert_eq!(reply.status, 200, "{}", reply.text());
-    reply
-}
-
 /// Restores the only row of `gone`.
 async fn restore(cluster: &TestCluster) {
     let row = StateRow { key: Bytes::from_static(b"\x04goneX"), value: Bytes::from_static(b"1") };
-    assert_eq!(restore_step(cluster, "begin", b"").await.json()["state"], "begun");
-    restore_step(cluster, "rows", &encode_rows([&row]).unwrap()).await;
-    restore_step(cluster, "end", b"").await;
-    assert_eq!(restore_step(cluster, "begin", b"").await.json()["state"], "ended");
+    let client = cluster.client(0);
+    let started = admin_ok(&client, "POST", "/v1/admin/restore", &json!({ "backup": "07".repeat(32) })).await;
+    let restore = &started["restore"];
+    admin_ok(
+        &client,
+        "PUT",
+        &format!("/v1/admin/restore/names/gone?restore={restore}"),
+        &json!(SavedWorkloadState::Rows),
+    )
+    .await;
+    let path = format!("/v1/admin/restore/shards/{SHARD}?restore={restore}");
+    let reply = client.admin("POST", &path, &encode_rows([&row]).unwrap()).await;
+    assert_eq!(reply.status, 200, "{}", reply.text());
+    admin_ok(&client, "POST", &format!("/v1/admin/restore/end?restore={restore}"), &json!({})).await;
     assert!(has_row(cluster));
 }
 
@@ -52,16 +53,6 @@ async fn never_deployed_state_can_be_deleted() {
         0,
         "deleting again succeeds, in case the first attempt was interrupted"
     );
-}
-
-#[tokio::test(flavor = "multi_thread")]
-async fn emptied_shard_can_be_restored_again() {
-    let cluster = TestCluster::start(2).await;
-    for _ in 0..2 {
-        restore(&cluster).await;
-        let change = shardloom_protocol::batch::Change { key: Bytes::from_static(b"X"), value: None };
-        cluster.state(SHARD).write("gone", vec![change]).await;
-    }
 }
 
 /// Deploys a guest that returns its config, and checks that config on several shards.

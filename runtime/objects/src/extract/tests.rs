@@ -132,7 +132,7 @@ fn renamed_messages_are_restored_without_a_mark() {
 fn call(key: &str, id: &str) -> IdempotentCall {
     let headers = vec![(HEADER.to_owned(), id.to_owned())];
     let (key, method, body) = (key.to_owned(), "add".to_owned(), Bytes::new());
-    IdempotentCall::from_request(&GuestRequest { key, method, headers, body, http: None }, 10).unwrap()
+    IdempotentCall::from_request(&GuestRequest { key, method, headers, body, http: None }).unwrap()
 }
 
 fn reply(bytes: usize) -> GuestReply {

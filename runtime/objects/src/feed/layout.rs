@@ -175,6 +175,6 @@ fn part_row(key: &str, call: u64, number: u16) -> Bytes {
     [&call_row(key, call)[..], &number.to_be_bytes()].concat().into()
 }
 
-pub(super) fn ring_row(key: &str, call: u64) -> Bytes {
+fn ring_row(key: &str, call: u64) -> Bytes {
     [&EVENTS, key.as_bytes(), &[0, (call % RING_ROWS) as u8]].concat().into()
 }

@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use proptest::prelude::*;
-use shardloom_protocol::live::{EventId, FeedBacklog};
+use shardloom_protocol::live::{EventId, FeedBacklog, PublishedEntries};
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::retention::{RETAINED_BYTES_MAX, cleanup_timer};
 use super::*;
 use crate::limits::WriteLimits;
 use crate::memory::MemoryState;
+use crate::messages::encode;
 use crate::timers::with_timer_index;
 
 const KEY: &str = "b7";
@@ -22,8 +23,8 @@ struct TestFeed {
 }
 
 impl TestFeed {
-    fn new(level: u32) -> TestFeed {
-        let context = FeedContext { key: KEY, level, now: 1, nonce: 0 };
+    fn new() -> TestFeed {
+        let context = FeedContext { key: KEY, now: 1, nonce: 0 };
         TestFeed { rows: MemoryState::default(), context, subscribers: SubscriberPresence::Some }
     }
 
@@ -99,40 +100,37 @@ fn encoded(entries: &[FeedEntry]) -> bytes::Bytes {
 
 #[test]
 fn events_are_dropped_without_subscribers() {
-    let mut feed = TestFeed::new(10);
+    let mut feed = TestFeed::new();
     feed.publish(&[event("a", "1")]).unwrap();
     assert_eq!(feed.rows.0.len(), 0);
 }
 
 #[test]
 fn resumes_mid_call() {
-    for level in [9, 10] {
-        let mut feed = TestFeed::new(level);
-        feed.subscribe();
-        feed.publish(&[event("a", "1"), event("a", "2")]).unwrap();
-        let last = feed.subscribe();
-        let middle = EventId { number: 0, ..last };
-        assert_eq!(feed.read(middle), (vec![event("a", "2")], false));
-        let wrong_cursors = [
-            EventId { word: 88, ..middle },
-            EventId { number: 2, ..middle },
-            EventId { call: u64::MAX, ..last },
-        ];
-        for wrong in wrong_cursors {
-            assert_eq!(feed.read(wrong), (Vec::new(), true), "{wrong}");
-        }
+    let mut feed = TestFeed::new();
+    feed.subscribe();
+    feed.publish(&[event("a", "1"), event("a", "2")]).unwrap();
+    let last = feed.subscribe();
+    let middle = EventId { number: 0, ..last };
+    assert_eq!(feed.read(middle), (vec![event("a", "2")], false));
+    let wrong_cursors =
+        [EventId { word: 88, ..middle }, EventId { number: 2, ..middle }, EventId { call: u64::MAX, ..last }];
+    for wrong in wrong_cursors {
+        assert_eq!(feed.read(wrong), (Vec::new(), true), "{wrong}");
     }
 }
 
 #[test]
-fn ring_of_level_9_continues_at_level_10() {
-    let mut feed = TestFeed::new(9);
+fn ring_of_level_9_is_read_and_removed() {
+    let mut feed = TestFeed::new();
     let first = feed.subscribe();
-    feed.publish(&[event("a", "old")]).unwrap();
+    let last = EventId { call: 1, number: 0, word: 7 };
+    let published = PublishedEntries { after: first, last, entries: vec![event("a", "old")] };
+    feed.write(vec![
+        Write { key: b"\x0f\x08b7\0\x01"[..].into(), value: Some(encode(&published).unwrap().into()) },
+        Write { key: b"\x0f\x07b7"[..].into(), value: Some(encode(&last).unwrap().into()) },
+    ]);
     let large = event("a", "x".repeat(100_000));
-    assert_eq!(feed.publish(std::slice::from_ref(&large)), Err(FeedError::TooLarge));
-    assert!(feed.rows.0.contains_key(&b"\x0f\x08b7\0\x01"[..]));
-    feed.context.level = 10;
     feed.publish(std::slice::from_ref(&large)).unwrap();
     assert_eq!(feed.read(first), (vec![event("a", "old"), large], false));
     feed.change(FeedChange::Remove).unwrap();
@@ -141,7 +139,7 @@ fn ring_of_level_9_continues_at_level_10() {
 
 #[test]
 fn last_event_is_readable_while_older_rows_are_purged() {
-    let mut feed = TestFeed::new(10);
+    let mut feed = TestFeed::new();
     let old = feed.subscribe();
     (0..3).for_each(|_| feed.publish(&[event("a", "x".repeat(2 << 20))]).unwrap());
     feed.change(FeedChange::Remove).unwrap();
@@ -152,7 +150,7 @@ fn last_event_is_readable_while_older_rows_are_purged() {
 
 #[test]
 fn full_feed_rejects_events_until_they_expire() {
-    let (mut feed, entries) = (TestFeed::new(10), [event("a", "x".repeat(8 << 20))]);
+    let (mut feed, entries) = (TestFeed::new(), [event("a", "x".repeat(8 << 20))]);
     feed.subscribe();
     let accepted = (0..).take_while(|_| feed.publish(&entries).is_ok()).count();
     assert_eq!(
@@ -220,7 +218,7 @@ proptest! {
     /// outlives the feed.
     #[test]
     fn retains_by_time_and_leaves_no_rows(steps in prop::collection::vec(step(), 1..30)) {
-        let (mut feed, mut expectations) = (TestFeed::new(10), Vec::<Expectation>::new());
+        let (mut feed, mut expectations) = (TestFeed::new(), Vec::<Expectation>::new());
         for (number, step) in steps.into_iter().enumerate() {
             let (now, mut published) = (feed.context.now, Vec::new());
             match step {
@@ -281,7 +279,7 @@ proptest! {
 
 #[test]
 fn timer_trims_a_burst_to_the_newest_calls() {
-    let mut feed = TestFeed::new(10);
+    let mut feed = TestFeed::new();
     feed.subscribe();
     (0..10_000).for_each(|_| feed.publish(&[event("a", "")]).unwrap());
     feed.wait(RETENTION_MS - 1);

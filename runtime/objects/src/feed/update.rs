@@ -4,13 +4,11 @@ use bytes::Bytes;
 use shardloom_protocol::live::{EventId, FeedNotification, PublishedEntries};
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
-use super::layout::{FeedHead, StoredCall, decode_entries, head_row, ring_row};
+use super::layout::{FeedHead, StoredCall, decode_entries, head_row};
 use super::retention::{
     IdleCheck, RETAINED_BYTES_MAX, RETENTION_MS, SubscriberPresence, TRIM_BYTES, cleanup_timer,
 };
 use crate::messages::encode;
-use crate::parts::PART_BYTES;
-use crate::rows::FEED_LOG_SINCE;
 use crate::state::{StateError, StateView, Write};
 
 /// A change to a feed. Entries are encoded as in the staged row.
@@ -32,8 +30,6 @@ pub enum FeedChange {
 #[derive(Clone, Copy, Debug)]
 pub struct FeedContext<'a> {
     pub key: &'a str,
-    /// The cluster's format level.
-    pub level: u32,
     /// The cluster time.
     pub now: u64,
     /// A random number.
@@ -54,8 +50,6 @@ pub struct FeedUpdate {
 /// The reason why entries cannot be stored.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FeedError {
-    #[error("until all nodes are upgraded, the events of a call are limited to {PART_BYTES} bytes")]
-    TooLarge,
     #[error(
         "this object has published {} MiB of events in the last {} s, which is the limit: retry later",
         RETAINED_BYTES_MAX >> 20,
@@ -127,44 +121,27 @@ struct FeedWriter<'a> {
 }
 
 impl FeedWriter<'_> {
-    fn uses_ring(&self) -> bool {
-        self.context.level < FEED_LOG_SINCE
-    }
-
     fn publish(&mut self, encoded: Bytes) -> Result<(), FeedError> {
         let FeedContext { key, now, nonce, .. } = self.context;
         let (after, entries) = (self.head.last, decode_entries(&encoded)?);
         let Some(number) = (entries.len() as u32).checked_sub(1) else { return Ok(()) };
         let last = EventId { call: after.call + 1, number, word: nonce };
         let published = PublishedEntries { after, last, entries };
-        if self.uses_ring() {
-            if encoded.len() > PART_BYTES {
-                return Err(FeedError::TooLarge);
-            }
-            let value = Some(encode(&published)?.into());
-            self.update.writes.push(Write { key: ring_row(key, last.call), value });
-            self.head = FeedHead::new(last);
-        } else {
-            // Trimming must be able to outpace publishing.
-            self.trim_bytes = self.trim_bytes.max(2 * encoded.len());
-            let entries_bytes = encoded.len() as u32;
-            let stored = StoredCall { stored_at: now, after, last, entries_bytes, entries: encoded };
-            self.head.last = last;
-            self.head.retention.bytes += stored.bytes(key);
-            let (parts, row) = stored.into_writes(key)?;
-            self.update.parts = parts;
-            self.update.writes.push(row);
-        }
+        // Trimming must be able to outpace publishing.
+        self.trim_bytes = self.trim_bytes.max(2 * encoded.len());
+        let entries_bytes = encoded.len() as u32;
+        let stored = StoredCall { stored_at: now, after, last, entries_bytes, entries: encoded };
+        self.head.last = last;
+        self.head.retention.bytes += stored.bytes(key);
+        let (parts, row) = stored.into_writes(key)?;
+        self.update.parts = parts;
+        self.update.writes.push(row);
         self.update.notifications.push(FeedNotification::Published(published));
         Ok(())
     }
 
     /// Removes the feed. Its subscribers can still read the stored calls until `purge_at`, unless that is 0.
     fn remove(&mut self, purge_at: u64) {
-        if self.uses_ring() {
-            // A notification is all that the subscribers get of a last call.
-            self.update.writes.clear();
-        }
         self.update.writes.extend(self.head.ring_removal(self.context.key));
         // The new head follows no stored call, so every older cursor leads to a gap.
         let call = self.head.last.call + 1;
@@ -200,26 +177,20 @@ impl FeedWriter<'_> {
     /// Trims the feed, and writes its head and timer. `before` is the head before the change.
     fn finish(mut self, before: FeedHead) -> Result<FeedUpdate, FeedError> {
         let FeedContext { key, now, .. } = self.context;
-        let mut trim_at = None;
-        if !self.uses_ring() {
-            let trimming = self.head.trim(self.view, key, self.end_call, self.trim_bytes, now)?;
-            self.update.writes.extend(trimming.removals);
-            trim_at = trimming.next_at;
-        }
+        let trimming = self.head.trim(self.view, key, self.end_call, self.trim_bytes, now)?;
+        self.update.writes.extend(trimming.removals);
+        let trim_at = trimming.next_at;
         let retention = self.head.retention;
         let has_grown = self.head.last != before.last && !retention.is_removed;
         if has_grown && retention.bytes > RETAINED_BYTES_MAX {
             return Err(FeedError::Full);
         }
-        if retention.is_removed && (self.uses_ring() || !self.head.is_purging()) {
+        if retention.is_removed && !self.head.is_purging() {
             self.update.writes.push(Write { key: head_row(key), value: None });
             self.update.writes.push(cleanup_timer(key).write(None)?);
             return Ok(self.update);
         }
-        self.update.writes.push(match self.uses_ring() {
-            true => Write { key: head_row(key), value: Some(encode(&self.head.last)?.into()) },
-            false => self.head.write(key)?,
-        });
+        self.update.writes.push(self.head.write(key)?);
         if self.timer.is_none() && trim_at.is_some() && !before.is_oversized() && !before.is_purging() {
             self.timer = Some(IdleCheck::read(self.view, key, now)?);
         }

@@ -115,7 +115,7 @@ fn call(key: &str, id: u64) -> IdempotentCall {
     let headers = vec![(HEADER.to_owned(), id.to_string())];
     let request =
         GuestRequest { key: key.into(), method: "m".into(), headers, body: Bytes::new(), http: None };
-    IdempotentCall::from_request(&request, 10).unwrap()
+    IdempotentCall::from_request(&request).unwrap()
 }
 
 fn record(state: &mut MemoryState, call: &IdempotentCall, elapsed: Duration) {
@@ -221,7 +221,7 @@ impl Cluster {
                 return self.run_switch(object, steps);
             }
             Step::Publish => {
-                let context = feed::FeedContext { key, level: 10, now, nonce: 1 };
+                let context = feed::FeedContext { key, now, nonce: 1 };
                 write(state, feed::create(AllRules, state, context).unwrap().1);
                 let staged = feed::stage_entries(&[FeedEntry::Recheck(now.to_string())]);
                 let change = feed::FeedChange::Publish(staged.value.unwrap());

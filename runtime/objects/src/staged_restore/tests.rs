@@ -233,7 +233,7 @@ fn call(key: &str, version: u8, number: usize) -> IdempotentCall {
     let headers = vec![(HEADER.to_owned(), format!("{version} {number}"))];
     let request =
         GuestRequest { key: key.into(), method: "m".into(), headers, body: Bytes::new(), http: None };
-    IdempotentCall::from_request(&request, 10).unwrap()
+    IdempotentCall::from_request(&request).unwrap()
 }
 
 /// Everything that an object's calls and operators can observe.

@@ -12,7 +12,6 @@ use crate::live::LiveRequest;
 macro_rules! call_in {
     ($request:expr, $($borrow:tt)+) => {
         match $request {
-            PeerRequest::Call(call) | PeerRequest::Send(call) => Some(call),
             PeerRequest::Erase(call) | PeerRequest::AdminCall(call) => Some(call),
             PeerRequest::ClientCall(client) | PeerRequest::ClientSend(client) => Some($($borrow)+ client.call),
             PeerRequest::EditObject(edit) | PeerRequest::Replace(edit) => Some($($borrow)+ edit.call),
@@ -102,9 +101,10 @@ mod tests {
 
     use super::*;
     use crate::call::{CallReply, Executed, GuestRequest};
+    use crate::credentials::{ClientCall, Credentials};
 
     fn call() -> PeerRequest {
-        PeerRequest::Call(Call {
+        let call = Call {
             id: 1 << 100,
             workload: "w".into(),
             activation: 2,
@@ -120,7 +120,8 @@ mod tests {
                 http: None,
             }),
             limit: None,
-        })
+        };
+        PeerRequest::ClientCall(Box::new(ClientCall { call, shown: Credentials::Nothing }))
     }
 
     #[test]
@@ -137,9 +138,9 @@ mod tests {
 
     #[test]
     fn call_format_is_stable() {
-        let golden = "534c01220080808080808080808080808080804004017702030401e807016b016d01016101620200ff00";
+        let golden = "534c012225808080808080808080808080808004017702030401e807016b016d01016101620200ff0000";
         let bytes: String = call().encode().unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(bytes, golden.replace("804004017702", "8004017702"));
+        assert_eq!(bytes, golden);
     }
 
     #[test]

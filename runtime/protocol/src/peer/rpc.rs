@@ -12,7 +12,7 @@ use shardloom_sharding::requests::attempts::ClockReading;
 
 use super::{
     ComponentTrial, DeletionProgress, FullestShard, FunctionAlarm, HealingReport, KeyGroup, NodePage,
-    PeerReply, PeerRequest, RestoreStage, ShardLoad, ShardPart, TransferError, VersionCount, WeightsSummary,
+    PeerReply, PeerRequest, ShardLoad, ShardPart, TransferError, VersionCount, WeightsSummary,
 };
 use crate::digest::Digest;
 use crate::live::{
@@ -130,10 +130,8 @@ rpcs! {
 
     // Workload state and backups
     StateSizes(String) => StateSizes(Vec<(ShardId, u64)>);
-    EraseState(String) => ErasedState(Result<u64, String>);
     DeleteState { name: String, deleted: u64 } => DeletedState(Result<DeletionProgress, String>);
     ReadShard(super::ReadShard) => ReadShard(Result<ShardPart, TransferError>);
-    RestoreShard(super::RestoreShard) => RestoreShard(Result<RestoreStage, TransferError>);
     RestoreRows(super::RestoreRows) => RestoredRows(Result<(), TransferError>);
 
     // Objects, timers and messages

@@ -23,7 +23,7 @@ use shardloom_store::EXIT_DAMAGED;
 
 static SDK_FILES: &[SdkFile] = include!(concat!(env!("OUT_DIR"), "/sdk_files.rs"));
 
-/// The package version, followed by the commit if `build.rs` found one.
+/// The package version, followed by the commit if the build script found one.
 const VERSION: &str = env!("VERSION_WITH_COMMIT");
 
 /// A cluster runtime for replicated, stateful WebAssembly objects.

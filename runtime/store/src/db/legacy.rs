@@ -24,9 +24,6 @@ use counters::{RowGrouping, ScanCounters};
 use rescue::{DbRescue, summary_before};
 use sled_log::scan_log;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_store::db::opening";
-
 /// The name of the database, and that of its table. A row's key starts with its group.
 const NAME: &str = "state";
 const TABLE: &str = "shards";
@@ -187,13 +184,13 @@ fn rebuild_from_intact_rows(dir: &Path, staging_dir: &Path, space: &DiskSpace) -
     let scan = scan_log(&file, SEGMENT_BYTES).map_err(DbError::io("read", dir))?;
     let rescue = DbRescue::find_leaves(file, SEGMENT_BYTES, &scan).map_err(DbError::io("read", dir))?;
     let bytes = rescue.bytes;
-    tracing::error!(target: LOG_TARGET, dir = %dir.display(), bytes, "database is damaged; copying the intact rows");
+    tracing::error!(dir = %dir.display(), bytes, "database is damaged; copying the intact rows");
     if !space.leaves_wal_reserve(COPY_FACTOR * rescue.bytes + COPY_BYTES) {
         return Err(DbError::NoSpace { dir: dir.to_path_buf() });
     }
     let new_db = replace(dir, staging_dir, OldDbAction::Keep, |new_db| {
         let lost = rescue.for_each_row(dir, |key, stored_value| insert(dir, new_db, key, stored_value))?;
-        tracing::error!(target: LOG_TARGET, dir = %dir.display(), lost, "skipped rows that failed verification");
+        tracing::error!(dir = %dir.display(), lost, "skipped rows that failed verification");
         Ok(())
     });
     new_db.map(drop)

@@ -22,9 +22,6 @@ use super::error::DbError;
 use super::{run_sled, sync};
 use crate::data_dir::{damaged_path, sync_dir};
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_store::db::copying";
-
 /// The name of the marker file in a database that must be kept after it has been replaced.
 const KEEP_MARKER: &str = "kept";
 
@@ -96,7 +93,7 @@ fn clear_staging_dir(dir: &Path, staging_dir: &Path) -> Result<(), DbError> {
     }
     let aside = damaged_path(dir);
     fs::rename(staging_dir, &aside).map_err(DbError::io("rename the damaged copy of", dir))?;
-    tracing::warn!(target: LOG_TARGET, put_aside = %aside.display(), "keeping the damaged database until all data is recovered");
+    tracing::warn!(put_aside = %aside.display(), "keeping the damaged database until all data is recovered");
     sync_parent(dir)
 }
 
@@ -108,8 +105,7 @@ pub(super) fn remove_damaged(dir: &Path) -> Result<(), DbError> {
         let entry = entry.map_err(DbError::io("list the parent directory of", dir))?;
         let is_ours = entry.file_name().to_string_lossy().starts_with(&prefix);
         if is_ours && entry.path().join(KEEP_MARKER).exists() {
-            tracing::info!(target: LOG_TARGET,
-                dir = %entry.path().display(),
+            tracing::info!(dir = %entry.path().display(),
                 "all data is recovered; removing the damaged database"
             );
             fs::remove_dir_all(entry.path()).map_err(DbError::io("remove the damaged copy of", dir))?;
@@ -140,7 +136,7 @@ pub(super) fn replace(
     swap(dir, staging_dir)?;
     // NFS cannot remove a directory while a file in it is open. The next copy or start removes it.
     if let Err(error) = clear_staging_dir(dir, staging_dir) {
-        tracing::warn!(target: LOG_TARGET, ?error, "cannot remove the replaced database yet");
+        tracing::warn!(?error, "cannot remove the replaced database yet");
     }
     Ok(new_db)
 }

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use quinn::crypto::rustls::QuicClientConfig;
+use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{Connection, ConnectionError, Endpoint};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use shardloom_sharding::ids::NodeId;
 use shardloom_transport::{Delivery, NodeKey, TrafficClass, TransportError};
 
-use crate::fixtures::{TEST_TIMEOUT, TestCluster, TestNode, loopback_address};
+use crate::fixtures::{TEST_TIMEOUT, TestCluster, TestNode, loopback_address, test_deadline};
 
 /// Connects with a raw QUIC client that bypasses the transport's checks. It presents a certificate if `node`
 /// is set.
@@ -33,7 +34,7 @@ async fn connect_raw(cluster: &TestCluster, node: Option<u64>, to: &TestNode) ->
         }
         None => builder.with_no_client_auth(),
     };
-    config.alpn_protocols = vec![b"shardloom/1".to_vec()];
+    config.alpn_protocols = vec![b"shardloom/1.2".to_vec()];
     let endpoint = Endpoint::client(loopback_address()).unwrap();
     let config = quinn::ClientConfig::new(Arc::new(QuicClientConfig::try_from(config).unwrap()));
     let name = format!("{}.{}.shardloom", to.id, cluster.ca.cluster());
@@ -167,4 +168,30 @@ async fn handler_failure_affects_only_its_caller() {
         assert!(matches!(bad_result, Err(TransportError::Failed)), "{command}: {bad_result:?}");
         assert_eq!(good_result.unwrap(), "x");
     }
+}
+
+#[tokio::test]
+async fn peer_of_an_unsupported_release_is_named_with_the_upgrade_step() {
+    let cluster = TestCluster::new(1);
+    let identity = cluster.identity(2, &NodeKey::create().unwrap());
+    let pem = identity.certificates().certificate_pem.clone();
+    let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
+    let key = PrivateKeyDer::from_pem_slice(identity.key_pem().as_bytes()).unwrap();
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let builder = rustls::ServerConfig::builder_with_provider(provider)
+        .with_protocol_versions(&[&rustls::version::TLS13])
+        .unwrap();
+    let mut config = builder.with_no_client_auth().with_single_cert(vec![certificate], key).unwrap();
+    // The protocol versions of 0.1.0.
+    config.alpn_protocols = vec![b"shardloom/1.1".to_vec(), b"shardloom/1".to_vec()];
+    let config = quinn::ServerConfig::with_crypto(Arc::new(QuicServerConfig::try_from(config).unwrap()));
+    let old_peer = Endpoint::server(config, loopback_address()).unwrap();
+
+    let (node, address) = (cluster.start(1), old_peer.local_addr().unwrap());
+    let request = node.net.request(NodeId(2), address, TrafficClass::Control, Bytes::new(), test_deadline());
+    let (reply, handshake) = tokio::join!(request, async { old_peer.accept().await.unwrap().await });
+    assert!(handshake.is_err());
+    let error = reply.unwrap_err();
+    assert!(error.is_unsupported_release(), "{error}");
+    assert!(error.to_string().contains("upgrade all nodes to 0.2.0 first"), "{error}");
 }

@@ -8,8 +8,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::Reply;
 use shardloom_harness::{ClusterOptions, artefacts};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Timeout for timers and messages on a loaded machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -33,7 +31,6 @@ fn wait_for_total(cluster: &Cluster, workload: &str, key: &str, total: &str) -> 
 #[test]
 fn host_only_methods_reject_clients() {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let object_scope = ["--state-scope", "object"];
         cluster.deploy("posted", "accounts", &object_scope)?;
         // A client message that was sent before the method became host-only.
@@ -67,7 +64,6 @@ fn host_only_methods_reject_clients() {
 #[test]
 fn unauthorized_response_points_to_login() {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let flags = [
             "--key-from",
             "path:1",
@@ -106,7 +102,6 @@ const TOKEN_TTL: &str = "20s";
 #[test]
 fn tokens_enforce_workload_scope_and_expiry() {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("log", "bank", &[])?;
         cluster.deploy("log", "shop", &[])?;
         let create = |name, limits: &[&str]| {
@@ -158,7 +153,6 @@ fn tokens_enforce_workload_scope_and_expiry() {
 #[test]
 fn join_token_expires_with_its_creator() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        crate::upgrades::wait_for_latest_format_level(cluster)?;
         let creator =
             cluster.cli(&["token", "create", "--role=admin", "--name=brief", "--expires-in=600"])?;
         let create = |options: &[&str]| {
@@ -172,23 +166,5 @@ fn join_token_expires_with_its_creator() {
         let output = String::from_utf8([longer.stdout, longer.stderr].concat())?;
         ensure!(!longer.status.success() && output.contains("outlives it"), "{output}");
         Ok(())
-    });
-}
-
-#[test]
-fn limited_tokens_require_upgraded_cluster() {
-    let older = options()
-        .and_then(|options| Ok(ClusterOptions { binary: Some(artefacts::older_binary()?), ..options }));
-    with_cluster(older, |cluster| {
-        for limit in [["--workload", "shop"], ["--expires-in", "90d"]] {
-            let args = [&["token", "create", "--role", "deployer", "--name", "ci"][..], &limit].concat();
-            let output = cluster.cli_output(&args)?;
-            let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-            ensure!(
-                !output.status.success() && stderr.contains("until all of its nodes are upgraded"),
-                "{stderr}"
-            );
-        }
-        cluster.cli(&["token", "create", "--role", "deployer", "--name", "ci"]).map(drop)
     });
 }

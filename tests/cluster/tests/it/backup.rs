@@ -12,8 +12,6 @@ use shardloom_harness::http::HttpClient;
 use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Number of clients. Each has its own counter and bank tenant.
 const CLIENTS: usize = 6;
 /// Total balance of a tenant's accounts.
@@ -383,7 +381,6 @@ fn backup_includes_full_cluster_configuration() {
         Ok::<_, anyhow::Error>(ClusterOptions { bootstrap_flags: first_flags, ..small()? })
     };
     with_cluster(labelled_options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let by_tenant = artefacts::guest("by-tenant")?.display().to_string();
         let with_function = ["--shard-function", by_tenant.as_str()];
         cluster.deploy("counter", "left", &with_function)?;

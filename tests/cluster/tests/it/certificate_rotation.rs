@@ -11,7 +11,6 @@ use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
 use crate::join::copy_directory;
 use crate::paced_load::{CALLS_BETWEEN, under_load};
-use crate::upgrades::wait_for_latest_format_level;
 
 /// The time allowed for rotating three nodes on a busy machine.
 const ROTATION_TIMEOUT: Duration = Duration::from_secs(120);
@@ -56,7 +55,6 @@ fn wait_for_phase(cluster: &mut Cluster, node: usize, expected_value: &str) -> R
 #[test]
 fn rotation_under_load_revokes_old_certificates() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "w", &[])?;
         // Copy a node's disk, as an attacker might.
         let (stolen, copy) = (cluster.node(2).data_directory(), cluster.directory().join("node-4"));
@@ -146,7 +144,6 @@ fn check_only_new_token_joins(cluster: &mut Cluster, old_token: &str) -> Result<
 #[test]
 fn rotation_survives_crashes_and_elections() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "w", &[])?;
         let id = cluster.id_of(2)?;
         cluster.kill(2)?;
@@ -189,7 +186,6 @@ fn rotation_survives_crashes_and_elections() {
 #[test]
 fn lost_node_blocks_rotation_until_removed() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "w", &[])?;
         let id = cluster.id_of(2)?;
         cluster.kill(2)?;

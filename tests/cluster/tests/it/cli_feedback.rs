@@ -14,8 +14,6 @@ use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// How long a command may go without output. The documented limit is two seconds, and the rest is slack for a
 /// busy machine.
 const SILENCE_MAX: Duration = Duration::from_secs(4);
@@ -63,7 +61,6 @@ pub(crate) fn at_terminal(cluster: &Cluster, args: &[&str], input: &str) -> Resu
 #[test]
 fn write_command_skips_paused_server() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let leader = cluster.leader()?;
         let paused_node = (leader + 1) % 3;
         cluster.pause(paused_node)?;
@@ -262,7 +259,6 @@ fn risky_drain_warns_and_prompts() {
 #[test]
 fn deletion_warns_of_messages_and_timers() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("posted", "accounts", &["--state-scope", "object"])?;
         cluster.call(0, "accounts", "ada", "order", b"bob 20")?.ensure_ok()?;
         for key in ["bob", "eve"] {

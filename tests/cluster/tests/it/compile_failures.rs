@@ -7,8 +7,6 @@ use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Timeout for a node to compile, and for shards to move.
 const TIMEOUT: Duration = Duration::from_secs(120);
 /// No compiler process finishes this quickly.
@@ -55,7 +53,6 @@ fn digest_of(cluster: &Cluster, workload: &str) -> Result<String> {
 #[test]
 fn node_that_cannot_compile_owns_no_shards() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "counter", &[])?;
         let mut flags = cluster.join_flags(&cluster.create_token()?)?;
         flags.push(NO_TIME_TO_COMPILE.to_owned());
@@ -103,7 +100,6 @@ fn node_that_cannot_compile_owns_no_shards() {
 #[test]
 fn component_that_no_node_can_compile_affects_only_its_workload() {
     with_cluster(ClusterOptions::new(2), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "counter", &[])?;
         cluster.deploy("kv", "kv", &[])?;
         let digest = digest_of(cluster, "kv")?;

@@ -5,8 +5,6 @@ use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 fn options(nodes: usize) -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 4, ..ClusterOptions::new(nodes)? })
 }
@@ -22,7 +20,6 @@ fn create_token(cluster: &Cluster, role: &str, name: &str) -> Result<String> {
 #[test]
 fn no_route_shows_planted_data_to_a_lower_role() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("timed", "w", &["--state-scope=object", &format!("--config=password={CONFIG}")])?;
         let file = cluster.directory().join("secret");
         std::fs::write(&file, SECRET)?;
@@ -105,7 +102,6 @@ fn no_route_shows_planted_data_to_a_lower_role() {
 #[test]
 fn only_the_sender_reads_the_reply_to_a_message() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "w", &["--callers", "token"])?;
         let [ada, bob] = ["ada", "bob"].map(|name| create_token(cluster, "caller", name).unwrap());
         let sent = cluster.request(0, "POST", "/v1/send/w/k?method=add").token(&ada).body("7").send()?;
@@ -127,7 +123,6 @@ fn only_the_sender_reads_the_reply_to_a_message() {
 #[test]
 fn denied_caller_leaves_nothing_behind() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("room", "w", &["--state-scope=object", "--resident"])?;
         cluster.call(0, "w", "k", "add", b"")?.ensure_ok()?;
         ensure!(cluster.call(0, "w", "k", "private", b"")?.code() == "failed");

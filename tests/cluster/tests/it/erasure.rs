@@ -9,7 +9,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
 
 use crate::backup::back_up;
-use crate::upgrades::wait_for_latest_format_level;
 
 /// Timeout for any step on a loaded machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -35,7 +34,6 @@ fn is_in_backup(cluster: &Cluster, name: &str, needle: &str) -> Result<bool> {
 #[test]
 fn erase_removes_only_target_object() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         for guest in ["posted", "timed", "kv"] {
             cluster.deploy(guest, guest, &["--state-scope", "object"])?;
         }

@@ -7,8 +7,6 @@ use serde_json::{Value, json};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Timeout for any step on a loaded machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -143,7 +141,6 @@ fn counts_failures_and_manages_dead_letters() {
 fn quota_warning_and_access_log() {
     let flags = vec!["--access-log".to_owned()];
     with_cluster(options(2).map(|options| ClusterOptions { flags, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("kv", "w", &["--limit", "state_bytes=10000"])?;
         for (bytes, warnings) in [(7_000, 0), (9_000, 1)] {
             cluster.call(0, "w", "ada", "put", &vec![b'x'; bytes])?.ensure_ok()?;

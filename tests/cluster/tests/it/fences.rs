@@ -11,7 +11,6 @@ use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, until};
 
 use crate::corruption::copy;
-use crate::upgrades::wait_for_latest_format_level;
 
 const KEYS: [&str; 4] = ["acme:ada", "acme:bob", "globex:cy", "initech:di"];
 
@@ -20,7 +19,6 @@ fn options(nodes: usize) -> Result<ClusterOptions> {
 }
 
 fn deploy(cluster: &mut Cluster) -> Result<()> {
-    wait_for_latest_format_level(cluster)?;
     cluster.deploy("counter", "w", &["--state-scope", "object"])
 }
 
@@ -96,7 +94,6 @@ fn no_write_commits_after_a_fence() {
 #[test]
 fn timers_and_messages_wait_for_a_fence() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         for name in ["fenced", "open"] {
             cluster.deploy("timed", name, &["--state-scope", "object"])?;
             cluster.cli(&["pause", name])?;

@@ -11,8 +11,6 @@ use shardloom_harness::load::{CounterLoad, LoadReport};
 use shardloom_harness::wrong_clock::WrongClock;
 use shardloom_harness::{ClusterOptions, power};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 const WORKLOAD: &str = "counter";
 /// The number of clients that call the unaffected nodes, and the number that call all nodes.
 const CLIENTS: usize = 4;
@@ -40,7 +38,6 @@ fn check_faults(victim: VictimRole, faults: &[Fault]) {
     with_cluster(ClusterOptions::new(3).and_then(|options| first.configure(options)), |cluster| {
         cluster.deploy(WORKLOAD, WORKLOAD, &[])?;
         // Keep the victim from being quarantined for its repeated failures.
-        wait_for_latest_format_level(cluster)?;
         cluster.cli(&["settings", "set", "flap_limit=0"])?;
         faults
             .iter()

@@ -8,7 +8,6 @@ use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
 use crate::cli_feedback::at_terminal;
-use crate::upgrades::wait_for_latest_format_level;
 
 /// Timeout for shards to move.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(60);
@@ -30,7 +29,6 @@ fn wait_for_owners(cluster: &Cluster, owners: &[&str]) -> Result<()> {
 #[test]
 fn required_label_restricts_owners() {
     with_cluster(ClusterOptions::new(2), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let label_flags = ["--require-label", "disk=nvme"];
         let deploy_error = cluster
             .deploy("counter", "counter", &label_flags)

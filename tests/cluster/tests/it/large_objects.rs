@@ -15,7 +15,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::{HttpClient, Reply, call_path};
 
 use crate::backup::{back_up, check_cli_fails};
-use crate::upgrades::wait_for_latest_format_level;
 
 /// The deadline of each wait, generous for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -101,7 +100,6 @@ fn stage(cluster: &Cluster, id: u64, ttl_ms: u32) -> Result<()> {
 #[test]
 fn unfinished_restores_change_nothing() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let backup = prepare(cluster)?;
         let bytes = stored_bytes(cluster)?;
         cluster.cli(&["pause", "w"])?;
@@ -132,7 +130,6 @@ fn unfinished_restores_change_nothing() {
 #[test]
 fn quota_limits_the_restored_object() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let backup = prepare(cluster)?;
         cluster.deploy("scripted", "w", &[&FLAGS[..], &["--limit", "state_bytes=4500000"]].concat())?;
         // The two versions exceed the quota together, which affects neither the restore nor other objects.
@@ -153,7 +150,6 @@ fn quota_limits_the_restored_object() {
 #[test]
 fn small_backup_replaces_large_object() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("scripted", "w", &FLAGS)?;
         call(cluster, KEY, "set name saved")?;
         let (backup, bytes) = (back_up(cluster, "saved")?, stored_bytes(cluster)?);
@@ -227,7 +223,6 @@ fn crash_during_restores(cluster: &mut Cluster, backup: &str) -> Result<()> {
 #[test]
 fn restore_survives_owner_crashes() {
     with_cluster(options(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let (backup, urls, is_done) = (prepare(cluster)?, cluster.urls(), AtomicBool::new(false));
         thread::scope(|scope| {
             let reader = scope.spawn(|| read_until(&urls, &is_done));
@@ -271,7 +266,6 @@ fn database_is_backed_up_restored_and_erased() {
     with_cluster(options(3), |cluster| {
         let megabytes =
             std::env::var("SHARDLOOM_MEGABYTES").map_or(Ok(MEGABYTES_DEFAULT), |size| size.parse())?;
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("sql", "w", &[&FLAGS[..], &["--limit", "deadline_ms=30000"]].concat())?;
         let create = "CREATE TABLE files(id INTEGER PRIMARY KEY, body BLOB)";
         sql(cluster, "bob", &[create])?;
@@ -312,7 +306,6 @@ fn database_is_backed_up_restored_and_erased() {
         erase_database(cluster)?;
 
         with_cluster(options(1), |other| {
-            wait_for_latest_format_level(other)?;
             timed("full restore", || other.cli(&["restore", &backup]))?;
             ensure!(hash_database(other)? == saved);
             erase_database(other)

@@ -12,8 +12,6 @@ use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::{HttpClient, call_path};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Number of clients, each with its own key.
 const CLIENTS: usize = 6;
 /// Value sizes, used in rotation. They range from a single part to 62 parts.
@@ -105,7 +103,6 @@ fn largest_shard_bytes(cluster: &Cluster) -> Result<u64> {
 #[test]
 fn large_values_survive_crashes_without_leaks() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("kv", "w", &["--state-scope", "object"])?;
         let nodes = cluster.urls();
         let key = |client| format!("key-{client}");

@@ -10,8 +10,6 @@ use shardloom_harness::clients::wait_for_more_calls;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::shared::{SharedLoad, SharedReport};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Failover timeout on a loaded machine.
 const FAILOVER_TIMEOUT: Duration = Duration::from_secs(60);
 /// Operations that must complete before and after each step.
@@ -30,7 +28,6 @@ fn under_load(
     action: impl FnOnce(&mut Cluster, &AtomicU64) -> Result<()>,
 ) -> Result<SharedReport> {
     // Object scope requires the newest format level.
-    wait_for_latest_format_level(cluster)?;
     SharedLoad::deploy(cluster)?;
     let urls = |is_victim: bool| {
         let nodes = (0..cluster.size()).filter(|index| victims.contains(index) == is_victim);

@@ -15,8 +15,6 @@ use shardloom_harness::http::call_path;
 use shardloom_harness::relay::Relay;
 use shardloom_harness::{ClusterOptions, HttpClient, until};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 const WORKLOAD: &str = "counter";
 /// Default number of runs: one per scenario.
 const RUNS: usize = 2;
@@ -50,7 +48,6 @@ fn lost_reply_call_executes_once() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
         cluster.deploy("counter", WORKLOAD, &[])?;
         // Prevent the repeatedly killed owner from being quarantined.
-        wait_for_latest_format_level(cluster)?;
         cluster.cli(&["settings", "set", "flap_limit=0"])?;
         let owner = (cluster.leader()? + 1) % 3;
         let relay = Relay::install(cluster, owner)?;

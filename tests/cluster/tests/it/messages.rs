@@ -6,8 +6,6 @@ use anyhow::{Result, bail, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Number of accounts that pay each other, spread over all shards.
 const ACCOUNTS: usize = 24;
 /// Payments between two crashes.
@@ -48,7 +46,7 @@ fn balances(cluster: &Cluster) -> Result<Vec<i64>> {
 fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
     cluster.wait("all payments to arrive", WAIT_TIMEOUT, |cluster| {
         // Check the messages first, because a pending duplicate would still change a balance.
-        for kind in [&["messages", "w"][..], &["messages", "w", "--dead-letters"]] {
+        for kind in [&["messages", "w"][..], &["messages", "w", "--given-up"]] {
             let listing = cluster.cli(kind)?;
             ensure!(listing.trim() == "no messages", "{listing}");
         }
@@ -92,7 +90,6 @@ fn exactly_once_and_ordered_despite_crashes_in_shard_scope() {
 
 fn check_crashes(scope: &str) {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("posted", "w", &["--state-scope", scope])?;
         let mut expected = vec![0; ACCOUNTS];
         let mut receivers = Vec::new();
@@ -136,7 +133,6 @@ fn check_crashes(scope: &str) {
 #[test]
 fn restore_delivers_each_payment_once() {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("posted", "w", &["--state-scope", "object"])?;
         let backup = cluster.directory().join("backup").display().to_string();
         let mut expected = vec![0; ACCOUNTS];
@@ -149,7 +145,6 @@ fn restore_delivers_each_payment_once() {
         })?;
         wait_for_balances(cluster, &expected)?;
         with_cluster(options(), |other| {
-            wait_for_latest_format_level(other)?;
             other.cli(&["restore", &backup])?;
             other.cli(&["resume", "w"])?;
             // Payments that were debited but not yet credited arrive, and none arrives twice. If only the

@@ -10,7 +10,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
 
 use crate::backup::back_up;
-use crate::upgrades::wait_for_latest_format_level;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 const CUSTOMER: &str = "customer-7";
@@ -20,7 +19,6 @@ fn options(nodes: usize) -> Result<ClusterOptions> {
 }
 
 fn deploy_shop(cluster: &Cluster) -> Result<()> {
-    wait_for_latest_format_level(cluster)?;
     cluster.deploy("posted", "shop", &["--state-scope", "object"])
 }
 
@@ -82,7 +80,6 @@ fn restore_key_replaces_pending_messages() {
 #[test]
 fn restore_key_delivers_in_flight_once() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         // The quota rejects deliveries, so the message stays with its sender.
         cluster.deploy("posted", "shop", &["--state-scope", "object", "--limit", "state_bytes=1"])?;
         cluster.deploy("posted", "till", &["--state-scope", "object", "--grant", "call:shop"])?;

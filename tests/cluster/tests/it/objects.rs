@@ -7,8 +7,6 @@ use serde_json::Value;
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Number of keys. Several share each shard.
 const OBJECTS: usize = 60;
 /// Timeout for any step on a loaded machine.
@@ -49,7 +47,6 @@ const ROWS: usize = 800;
 #[test]
 fn large_object_is_listed_in_pages() {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("scripted", "carts", &["--state-scope", "object"])?;
         // The object key prefixes each row. At its maximum length, it is a third of the bytes read.
         let key = "k".repeat(512);
@@ -79,7 +76,6 @@ fn large_object_is_listed_in_pages() {
 #[test]
 fn object_state_survives_crash_and_restore() {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("scripted", "carts", &["--state-scope", "object"])?;
         for (number, key) in keys().iter().enumerate() {
             let script = format!("set owner {key}\nadd sum {number}");
@@ -103,7 +99,6 @@ fn object_state_survives_crash_and_restore() {
             }
         }
         with_cluster(options(), |other| {
-            wait_for_latest_format_level(other)?;
             other.cli(&["restore", &backups[0]])?;
             check_objects(other)?;
             other.cli(&["undeploy", "carts", "--delete-state"])?;

@@ -14,7 +14,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, until};
 
 use crate::backup::back_up;
-use crate::upgrades::wait_for_latest_format_level;
 
 const DEADLINE: Duration = Duration::from_secs(120);
 /// Enough keys to have rows on every shard.
@@ -129,7 +128,6 @@ fn add(cluster: &Cluster, amount: &str, expected: &str) -> Result<()> {
 
 /// Deploys `shop` with every counter at 5, and returns the node's address.
 fn deploy_shop(cluster: &Cluster) -> Result<SocketAddr> {
-    wait_for_latest_format_level(cluster)?;
     cluster.deploy("counter", "shop", &[])?;
     add(cluster, "5", "5")?;
     Ok(cluster.node(0).addresses.http)

@@ -11,7 +11,6 @@ use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use crate::backup::{back_up, check_cli_fails};
-use crate::upgrades::wait_for_latest_format_level;
 
 /// The deadline of each wait, generous for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
@@ -42,7 +41,6 @@ fn wait_for_balances(cluster: &Cluster, workload: &str, expected_value: u32) -> 
 }
 
 fn deploy_both(cluster: &Cluster) -> Result<()> {
-    wait_for_latest_format_level(cluster)?;
     cluster.deploy("posted", "carts", &["--state-scope", "object", "--grant", "call:shop"])?;
     cluster.deploy("posted", "shop", &["--state-scope", "object", "--grant", "call:carts"])
 }
@@ -161,7 +159,6 @@ fn restores_one_object_completely() {
 #[test]
 fn converts_shard_scope_to_object_scope() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("posted", "w", &[])?;
         for key in KEYS {
             call(cluster, "w", key, "add", "5")?;

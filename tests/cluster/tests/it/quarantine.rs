@@ -8,8 +8,6 @@ use shardloom_api::nodes::{Node, NodeState};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// The time allowed for a change to become visible.
 const VISIBLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of outages after which a node must be quarantined. One leader must see four, and the leader may
@@ -43,7 +41,6 @@ fn replica_count(cluster: &Cluster, ingress: usize, id: &str) -> Result<usize> {
 #[test]
 fn flapping_node_is_quarantined_until_released() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "counter", &[])?;
         let leader = cluster.leader()?;
         let victim = (leader + 1) % 3;
@@ -103,7 +100,6 @@ fn flapping_node_is_quarantined_until_released() {
 #[test]
 fn manual_quarantine_reports_reason() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let id = cluster.id_of(1)?;
         let shards = cluster.shards(0)?;
         let owned_shard = shards.iter().find(|shard| shard.owner.as_deref() == Some(&id));

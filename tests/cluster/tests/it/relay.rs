@@ -42,7 +42,6 @@ fn all_nodes_serve_without_the_link_between_followers() {
     let options = Network::namespaces()
         .and_then(|network| Ok(ClusterOptions { network, shards: 12, ..ClusterOptions::new(3)? }));
     with_cluster(options, |cluster| {
-        cluster.wait_for_format_level()?;
         cluster.cli(&["settings", "set", "flap_limit=0"])?;
         cluster.deploy("counter", "w", &[])?;
         cluster.deploy("web-stream", "files", &["--key-from=header:x-key", "--stream"])?;

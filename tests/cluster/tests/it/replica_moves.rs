@@ -210,7 +210,6 @@ fn join_shows_its_total_progress() {
     const VALUES: usize = 128;
     let options = ClusterOptions::new(1).map(|options| ClusterOptions { shards: SHARDS, ..options });
     with_cluster(options, |cluster| {
-        crate::upgrades::wait_for_latest_format_level(cluster)?;
         cluster.deploy("kv", "kv", &[])?;
         for key in 0..VALUES {
             cluster.call(0, "kv", &large_key(key), "put", &value(key, 0))?.ensure_ok()?;

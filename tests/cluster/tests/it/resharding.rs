@@ -9,7 +9,6 @@ use shardloom_harness::http::{HttpClient, call_path};
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
 use crate::backup::{back_up, check_cli_fails};
-use crate::upgrades::wait_for_latest_format_level;
 
 /// The deadline of each wait, generous for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(600);
@@ -57,7 +56,6 @@ fn timers_and_messages_run_once_on_more_shards() {
     with_cluster(options(16), |small| {
         let count = std::env::var("SHARDLOOM_OBJECTS").map_or(Ok(OBJECTS_DEFAULT), |count| count.parse())?;
         let path = |number: usize, method| call_path("rooms", &format!("room-{number}"), method);
-        wait_for_latest_format_level(small)?;
         small.deploy("timed", "rooms", &OBJECT_SCOPE)?;
         small.cli(&["pause", "rooms"])?;
         // The digits of a total show how often the timer and the message have run.
@@ -116,7 +114,6 @@ fn check_carts(cluster: &Cluster) -> Result<()> {
 #[test]
 fn objects_move_to_other_shards_and_functions() {
     with_cluster(options(8), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let by_tenant = format!("carts={}", artefacts::guest("by-tenant")?.display());
         cluster.deploy("counter", "legacy", &[])?;
         call(cluster, "legacy", "k", "add", "1")?;

@@ -8,8 +8,6 @@ use shardloom_harness::clients::{run_clients_during, wait_for_more_calls};
 use shardloom_harness::cluster::{READY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, tool};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 fn options(nodes: usize) -> Result<ClusterOptions> {
     Ok(ClusterOptions { shards: 4, ..ClusterOptions::new(nodes)? })
 }
@@ -27,7 +25,6 @@ fn node_survives_sighup_and_reports_an_event_index_from_the_future() {
 #[test]
 fn removed_node_rejects_no_valid_token() {
     with_cluster(options(2), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "w", &["--callers", "token"])?;
         let traffic: Value = cluster.admin(0, "GET", "/v1/traffic").send()?.json()?;
         ensure!(traffic["not_counted_on"].as_array().is_none_or(Vec::is_empty), "{traffic}");

@@ -10,8 +10,6 @@ use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::{Cluster, DEPLOY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Number of workloads to deploy, one after another. `SHARDLOOM_ROUNDS` overrides it.
 const ROUNDS: u32 = 40;
 /// Number of evenly spaced points during a deploy at which the first call is sent, in rotation.
@@ -52,7 +50,6 @@ fn round(
 #[test]
 fn first_write_survives_shard_function_change() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         let function = artefacts::guest("by-tenant")?.display().to_string();
         cluster.deploy("word-count", "timed", &["--shard-function", &function])?;
         let workload: Value = cluster.admin(0, "GET", "/v1/workloads/timed").send()?.ensure_ok()?.json()?;

@@ -11,8 +11,6 @@ use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::http::call_path;
 use shardloom_harness::{ClusterOptions, artefacts};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Returns the path of a sample function with an extra custom section, as another build would have.
 fn build(cluster: &Cluster, guest: &str, number: u8) -> Result<String> {
     let path = cluster.directory().join(format!("{guest}-{number}.wasm"));
@@ -44,7 +42,6 @@ fn call(cluster: &Cluster, name: &str, key: &str, method: &str, body: &str) -> R
 #[test]
 fn rebuild_applies_to_all_versions_under_load() {
     with_cluster(ClusterOptions::new(3), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         deploy(cluster, "posted", "w", &["--shard-function", &build(cluster, "by-tenant", 0)?])?;
         let (first, calls) = (functions(cluster, "w")?, AtomicU64::new(0));
         let key = |client: usize, number: u64| format!("t{number}:{client}");
@@ -98,7 +95,6 @@ fn rebuild_applies_to_all_versions_under_load() {
 #[test]
 fn every_kind_of_object_prevents_a_move() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         // This function maps `trap` to no shard, and all keys used here to shard 0.
         let other = build(cluster, "faulty-shard-function", 0)?;
         let (old, rebuilt) = (build(cluster, "by-tenant", 0)?, build(cluster, "by-tenant", 1)?);
@@ -146,7 +142,6 @@ fn every_kind_of_object_prevents_a_move() {
 #[test]
 fn deploy_without_function_keeps_it() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         deploy(cluster, "timed", "w", &["--shard-function", &build(cluster, "by-tenant", 0)?])?;
         let first = functions(cluster, "w")?;
         for number in 0..8 {

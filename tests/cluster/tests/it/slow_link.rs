@@ -6,15 +6,12 @@ use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{READY_TIMEOUT, with_cluster};
 use shardloom_harness::relay::Relay;
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// At this rate the entry below takes about five heartbeat intervals.
 const BYTES_PER_SECOND: u64 = 3 << 20;
 
 #[test]
 fn slow_follower_replicates_large_entry() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "early", &[])?;
         let follower = (cluster.leader()? + 1) % 3;
         let relay = Relay::install(cluster, follower)?;

@@ -10,8 +10,6 @@ use shardloom_harness::live::{LiveLoad, WORKLOAD};
 use shardloom_harness::wait::FatalError;
 use shardloom_harness::{ClusterOptions, until};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// The deadline of each wait, generous for a busy machine.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -34,7 +32,6 @@ fn join(cluster: &Cluster, node: usize, room: &str) -> Result<(Socket, String)> 
 #[test]
 fn socket_survives_failover_and_closes_once() {
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         LiveLoad::deploy(cluster)?;
         let room = find_room(cluster, 0, "room")?;
         let (mut survivor, first) = join(cluster, 1, &room)?;
@@ -71,7 +68,6 @@ fn socket_survives_failover_and_closes_once() {
 fn crowd_survives_owner_shutdown() {
     let count: usize = std::env::var("SHARDLOOM_SOCKETS").map_or(300, |count| count.parse().unwrap());
     with_cluster(ClusterOptions::new(3).map(|options| ClusterOptions { shards: 8, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         LiveLoad::deploy(cluster)?;
         let room = find_room(cluster, 0, "hall")?;
         let open = |index: usize| {

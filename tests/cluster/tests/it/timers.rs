@@ -6,8 +6,6 @@ use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// The number of keys, each with a timer that reschedules itself. Several share each shard.
 const CHAINS: usize = 40;
 /// The initial countdown of each timer. It never runs out, so every crash interrupts active timers.
@@ -77,7 +75,6 @@ fn timers_fire_once_despite_crashes_in_shard_scope() {
 
 fn check_crashes(scope: &str) {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("timed", "w", &["--state-scope", scope])?;
         // The same node may crash repeatedly, and must not be quarantined for it.
         cluster.cli(&["settings", "set", "flap_limit=0"])?;
@@ -125,14 +122,12 @@ fn check_crashes(scope: &str) {
 #[test]
 fn restored_timers_stay_paused_until_resumed() {
     with_cluster(options(), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("timed", "w", &["--state-scope", "object"])?;
         cluster.cli(&["pause", "w"])?;
         call(cluster, "a", "set", "late @1 add 1")?;
         let backup = cluster.directory().join("backup").display().to_string();
         cluster.cli(&["backup", &backup])?;
         with_cluster(options(), |other| {
-            wait_for_latest_format_level(other)?;
             other.cli(&["restore", &backup])?;
             let timers = other.cli(&["timers", "w"])?;
             ensure!(timers.contains("late") && timers.contains("shardloom resume w"), "{timers}");

@@ -1,7 +1,6 @@
 //! Rolling upgrades under load. Builds with two format levels run side by side, and the newer formats are
 //! written once all nodes can read them.
 
-mod older_formats;
 mod steady_load;
 mod stored_state;
 
@@ -22,7 +21,7 @@ const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The number of calls to wait for between two steps.
 const CALLS_BETWEEN: u64 = 200;
 /// The highest format level that the older build reads.
-const OLDER: u64 = artefacts::OLDER_LEVEL;
+const OLDER: u64 = artefacts::RELEASED_LEVEL;
 /// The highest format level that this build reads.
 const NEWEST: u64 = artefacts::NEWEST_LEVEL;
 /// The version of this build.
@@ -36,7 +35,7 @@ const WRITERS: usize = 8;
 
 /// Returns the options for a cluster of the older build.
 fn older_options(nodes: usize) -> Result<ClusterOptions> {
-    Ok(ClusterOptions { binary: Some(artefacts::older_binary()?), ..ClusterOptions::new(nodes)? })
+    Ok(ClusterOptions { binary: Some(artefacts::released_binary()?), ..ClusterOptions::new(nodes)? })
 }
 
 fn deploy(cluster: &Cluster, word: &str) -> Result<()> {
@@ -71,7 +70,7 @@ fn wait_for_blockers(cluster: &Cluster, node: usize, other_nodes: &[usize]) -> R
     let mut names: Vec<String> =
         other_nodes.iter().map(|other| cluster.id_of(*other)).collect::<Result<_>>()?;
     names.sort();
-    let output = tool::run(&artefacts::older_binary()?.to_string_lossy(), &["--version"])?;
+    let output = tool::run(&artefacts::released_binary()?.to_string_lossy(), &["--version"])?;
     let version = output.split_whitespace().nth(1).context("the older build prints no version")?;
     let message = |name: &String| format!("node {name} supports formats up to level {OLDER} ({version})");
     let expected: Vec<String> = names.iter().map(message).collect();
@@ -98,7 +97,7 @@ fn wait_for_level(cluster: &Cluster, level: u64) -> Result<()> {
 }
 
 /// Waits until all nodes report this build's format level.
-pub(crate) fn wait_for_latest_format_level(cluster: &Cluster) -> Result<()> {
+fn wait_for_latest_format_level(cluster: &Cluster) -> Result<()> {
     wait_for_level(cluster, NEWEST)
 }
 
@@ -132,23 +131,6 @@ fn expect_too_old(cluster: &mut Cluster, node: usize, outcomes: &[(i32, &str)]) 
     let (_, message) = outcome.with_context(|| format!("the node exited with {status}\n{log}"))?;
     ensure!(log.contains(message), "the log does not contain {message:?}\n{log}");
     Ok(())
-}
-
-#[test]
-fn history_waits_for_the_last_node() {
-    with_cluster(older_options(2), |cluster| {
-        wait_for_level(cluster, OLDER)?;
-        cluster.terminate(0)?;
-        start_newer(cluster, 0)?;
-        let deploy =
-            |cluster: &Cluster| cluster.deploy("counter", "w", &["--state-scope=object", "--history=1h"]);
-        let result = deploy(cluster);
-        ensure!(result.as_ref().is_err_and(|error| format!("{error:#}").contains("level 11")), "{result:?}");
-        cluster.terminate(1)?;
-        start_newer(cluster, 1)?;
-        wait_for_latest_format_level(cluster)?;
-        deploy(cluster)
-    });
 }
 
 #[test]
@@ -197,7 +179,7 @@ fn rolling_upgrade_fails_no_call() {
 
 /// Checks that the older build is rejected by the data directory, as a member, and as a joining node.
 fn check_downgrade_rejected(cluster: &mut Cluster) -> Result<()> {
-    let binary = artefacts::older_binary()?;
+    let binary = artefacts::released_binary()?;
     cluster.terminate(2)?;
     cluster.node_mut(2).binary = Some(binary.clone());
     cluster.restart(2)?;
@@ -258,7 +240,7 @@ fn mixed_builds_deliver_exactly_once() {
         })
     };
     with_cluster(options(), |cluster| {
-        wait_for_level(cluster, artefacts::released_binary_level())?;
+        wait_for_level(cluster, OLDER)?;
         DurableCallLoad::deploy(cluster)?;
         let load = DurableCallLoad { nodes: urls(cluster), clients: 2, name: "mixed".into() };
         let released_binary = cluster.node(0).binary.clone();

@@ -7,15 +7,10 @@ use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 fn with_nodes(nodes: usize, test: impl FnOnce(&mut Cluster) -> Result<()>) {
     with_cluster(
         ClusterOptions::new(nodes).map(|options| ClusterOptions { shards: 2, ..options }),
-        |cluster| {
-            wait_for_latest_format_level(cluster)?;
-            test(cluster)
-        },
+        |cluster| test(cluster),
     );
 }
 

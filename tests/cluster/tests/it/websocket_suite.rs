@@ -12,8 +12,6 @@ use shardloom_harness::cluster::with_cluster;
 use shardloom_harness::http::call_path;
 use shardloom_harness::live::socket::Socket;
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// Groups 12 and 13 test compression, which a node does not offer.
 const GROUPS: [&str; 9] = ["1.*", "2.*", "3.*", "4.*", "5.*", "6.*", "7.*", "9.*", "10.*"];
 /// The cases that send 16 MiB, which is above the highest `event_bytes`.
@@ -27,7 +25,6 @@ fn passes_autobahn() {
         return;
     }
     with_cluster(ClusterOptions::new(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("live", "live", &["--state-scope", "object", "--limit", "event_bytes=8388608"])?;
         let url = format!("ws://{}/v1/call/live/a?method=echo", cluster.node(0).addresses.http);
         let servers = [json!({ "agent": "node", "url": url })];
@@ -56,7 +53,6 @@ fn passes_autobahn() {
 #[test]
 fn reply_never_overtakes_an_earlier_pong() {
     with_cluster(ClusterOptions::new(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("live", "live", &["--state-scope", "object"])?;
         let path = call_path("live", "a", "echo");
         let mut socket = Socket::open_path(cluster.node(0).addresses.http, &path, ("x-topics", "none"))?;

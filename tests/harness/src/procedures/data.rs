@@ -24,7 +24,6 @@ pub(super) fn change_the_shard_function(operator: &mut Operator) -> Result<()> {
     operator.step(&["fence", "w"])?;
     operator.step_once(&restore, "not taken under the current fence")?;
     let staging = Cluster::start_with(options(1)?)?;
-    staging.wait_for_format_level()?;
     staging.deploy("counter", "w", &["--state-scope=object"])?;
     staging.cli(&["fence", "w"])?;
     ensure!(staging.cli(&restore).is_err_and(|error| error.to_string().contains("current fence")));
@@ -34,7 +33,6 @@ pub(super) fn change_the_shard_function(operator: &mut Operator) -> Result<()> {
 /// Continues in a new cluster. The client calls the old one until the restore is complete.
 fn restore_elsewhere(operator: &mut Operator, backup: &str, shards: u32) -> Result<()> {
     let _old = mem::replace(operator.cluster, Cluster::start_with(ClusterOptions { shards, ..options(1)? })?);
-    operator.cluster.wait_for_format_level()?;
     operator.step(&["restore", backup])?;
     operator.step(&["resume", "--all"])?;
     operator.wait_for_writes()?;

@@ -58,7 +58,6 @@ impl Procedure {
 
     /// Runs the procedure on a new cluster. The seed selects the moments of the interruptions.
     pub fn check(&self, cluster: &mut Cluster, seed: u64) -> Result<()> {
-        cluster.wait_for_format_level()?;
         cluster.deploy("counter", "w", &["--state-scope", self.scope])?;
         let writer = Writer { urls: Mutex::new(cluster.urls()), ..Writer::default() };
         let mut operator = Operator { cluster, writer: &writer, random: Random::new(seed, 0) };

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 
 use shardloom_objects::feed::{FeedChange, FeedContext, FeedUpdate};
 use shardloom_objects::queries::reply_gate;
-use shardloom_objects::rows::{FEED_LOG_SINCE, LIVE_SINCE};
 use shardloom_objects::{Write, feed};
 use shardloom_protocol::live::{EphemeralEvent, EventId, FeedEntry, FeedEvent, FeedNotification};
 use shardloom_sharding::ids::Position;
@@ -52,8 +51,6 @@ pub(super) struct FeedOwner {
     pub(super) log: ShardLog,
     random: Random,
     last_number: u64,
-    /// The format level, which selects the layout of the rows.
-    level: u32,
     /// The running call, and its batch if that was built too early.
     call: Option<(FeedCall, Option<PreparedBatch>)>,
     queries: Vec<PendingQuery>,
@@ -72,7 +69,6 @@ impl FeedOwner {
             log: ShardLog::new(),
             random: Random::new(!seed),
             last_number: 0,
-            level: if seed.is_multiple_of(4) { LIVE_SINCE } else { FEED_LOG_SINCE },
             call,
             queries,
             subscribed_nodes,
@@ -147,12 +143,7 @@ impl FeedOwner {
 
     /// Each change takes a second, so that old calls expire during a run.
     fn feed_context(&mut self) -> FeedContext<'static> {
-        FeedContext {
-            key: KEY,
-            level: self.level,
-            now: self.last_number * 1_000,
-            nonce: self.random.bits() as u32,
-        }
+        FeedContext { key: KEY, now: self.last_number * 1_000, nonce: self.random.bits() as u32 }
     }
 
     /// Advances one query, which either reads the state or obtains its cursor.

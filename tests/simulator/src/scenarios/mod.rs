@@ -64,7 +64,6 @@ fn start_cluster(nemesis: &Nemesis, random: &mut Random) -> Result<Cluster> {
     for node in 0..cluster.size() {
         log("setup", &format!("node-{} is {}", node + 1, cluster.id_of(node)?));
     }
-    cluster.wait_for_format_level()?;
     // So many failures in a minute would quarantine the nodes.
     cluster.cli(&["settings", "set", "flap_limit=0"])?;
     probes::deploy(&cluster)?;

@@ -138,7 +138,7 @@ impl Faults {
             None => options,
         })?;
         // A cluster of 0.2.0 reaches its format level a few seconds after startup.
-        run::wait_for_readable_level(&cluster)?;
+        cluster.wait_for_format_level()?;
         run::disable_flap_protection(&cluster)?;
         Ok(cluster)
     }

@@ -9,7 +9,6 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::delay::{self, Evidence, Links};
 use shardloom_harness::durable_calls::{DurableCallLoad, DurableCallStats};
@@ -156,7 +155,7 @@ impl FaultRun<'_> {
                     };
                     wait_until_healthy(cluster)?;
                     if self.with_upgrade {
-                        wait_for_readable_level(cluster)?;
+                        cluster.wait_for_format_level()?;
                     }
                     Ok(admin_stats)
                 })
@@ -189,17 +188,6 @@ fn upgrade(cluster: &mut Cluster, nodes: impl Iterator<Item = usize>) -> Result<
         cluster.wait_for_members(cluster.size(), RESTART_TIMEOUT)?;
     }
     Ok(())
-}
-
-/// Waits until the cluster writes the newest formats that its nodes read.
-pub(super) fn wait_for_readable_level(cluster: &Cluster) -> Result<()> {
-    cluster.wait("the newest format level", RESTART_TIMEOUT, |cluster| {
-        let status: Value =
-            cluster.admin(cluster.first_running()?, "GET", "/v1/status").send()?.ensure_ok()?.json()?;
-        let formats = &status["formats"];
-        ensure!(formats["level"] == formats["readable"], "{formats}");
-        Ok(())
-    })
 }
 
 impl RunResults {

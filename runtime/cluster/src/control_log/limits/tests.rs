@@ -133,10 +133,3 @@ fn oversized_entry_becomes_rejection() {
     assert!(outcome.unwrap_err().to_string().contains("over the limit"));
     assert!(2 * ENTRY_BYTES_MAX <= WalOptions::default().queue_bytes_max as u64);
 }
-
-#[test]
-fn mixed_cluster_uses_legacy_limit() {
-    let limits = ControlLimits { state_bytes_max: STATE_BYTES_CEILING, ..LIMITS };
-    assert!(limits.for_level(FormatLevel(9)).state_bytes_max < 64 << 20);
-    assert_eq!(limits.for_level(FormatLevel(10)), limits);
-}

@@ -16,9 +16,6 @@ use crate::shards::log_entries::LoggedEntry;
 use crate::shards::state::SnapshotRequest;
 use crate::{ClusterError, clock};
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::shards::shell::obey";
-
 /// The size of the entries in one message, which the receiver writes at once. The first entry may exceed it.
 const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// The approximate overhead of an entry in a message and in the receiver's log.
@@ -125,7 +122,7 @@ impl Shell {
         };
         match envelope::encode(MessageKind::Shard, &message) {
             Ok(body) => self.parts.outbox.post(recipient, class, body),
-            Err(error) => tracing::error!(target: LOG_TARGET, %error, "cannot encode protocol message"),
+            Err(error) => tracing::error!(%error, "cannot encode protocol message"),
         }
     }
 

@@ -15,9 +15,6 @@ use shardloom_store::LogSpace;
 use super::Shell;
 use crate::shards::state::Submission;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::shards::shell::room";
-
 /// Returns whether every entry frees space or is a barrier. True for an empty slice.
 fn all_free_space(entries: &[Entry]) -> bool {
     entries.iter().all(|entry| match &entry.body {
@@ -88,7 +85,7 @@ impl Shell {
     pub(super) fn discard_batches(&mut self, submissions: Vec<Submission>) {
         self.parts.space.set_log_space(LogSpace::Exhausted);
         let shards: BTreeSet<ShardEpoch> = submissions.iter().map(|submission| submission.at).collect();
-        tracing::warn!(target: LOG_TARGET,
+        tracing::warn!(
             shards = shards.len(),
             "write-ahead log is out of space; discarding pending writes and rerouting their calls"
         );

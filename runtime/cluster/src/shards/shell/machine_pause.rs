@@ -6,9 +6,6 @@ use shardloom_sharding::protocol::node::NodeEvent;
 use super::Shell;
 use crate::clock;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::shards::shell::standstill";
-
 impl Shell {
     /// Checks whether the machine was paused, and notifies the cores if so.
     pub(super) fn check_machine_pause(&mut self) {
@@ -17,7 +14,7 @@ impl Shell {
             return;
         }
         let ms = span.as_millis();
-        tracing::warn!(target: LOG_TARGET, ms, "the wall clock was set forward: this machine may have been paused");
+        tracing::warn!(ms, "the wall clock was set forward: this machine may have been paused");
         let now = clock::now();
         self.parts.driver.record_stall(now);
         let applied = self.parts.applied.read();

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use shardloom_control::features;
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::messages::{DiskState, PeerMessage, ShardEpoch};
 use shardloom_sharding::protocol::timing::Time;
@@ -24,7 +23,7 @@ impl Shell {
 
     fn move_wait(&self) -> Duration {
         // On a full disk, the calls could not commit anyway.
-        if self.space == DiskState::Full || self.parts.applied.level() < features::MOVE_WAITS {
+        if self.space == DiskState::Full {
             Duration::ZERO
         } else if self.is_leaving {
             self.parts.timing.leave_wait

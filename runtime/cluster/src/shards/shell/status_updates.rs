@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use shardloom_control::{AbsenceReason, features};
+use shardloom_control::AbsenceReason;
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::timing::Time;
@@ -10,9 +10,6 @@ use shardloom_transport::TrafficClass;
 
 use super::Shell;
 use crate::leadership::inputs::{LeaderUpdate, MovesSummary};
-
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom_cluster::shards::shell::news";
 
 impl Shell {
     /// Broadcasts a status update if this node is the leader and an update is due.
@@ -49,11 +46,7 @@ impl Shell {
     pub(super) fn absent_members(&self) -> BTreeMap<NodeId, AbsenceReason> {
         let (leader, now) = (&self.parts.leader, crate::clock::now());
         let members = leader.members().iter().map(|member| member.replica.node);
-        let mut compiling_nodes = self.parts.status.compiling(now);
-        let level = self.parts.applied.read().control.as_ref().map(|state| state.level());
-        if level < Some(features::MISSING_COMPONENTS) {
-            compiling_nodes.clear();
-        }
+        let compiling_nodes = self.parts.status.compiling(now);
         let absence = |node: NodeId| {
             if !leader.is_live(now, node) {
                 Some((node, AbsenceReason::Silent))
@@ -93,10 +86,10 @@ impl Shell {
         }
         match stall {
             Some(cause) => {
-                tracing::warn!(target: LOG_TARGET, %cause, "node is stalled and has stopped renewing its lease; check its disk")
+                tracing::warn!(%cause, "node is stalled and has stopped renewing its lease; check its disk")
             }
             None => {
-                tracing::info!(target: LOG_TARGET, "node is no longer stalled and has resumed renewing its lease")
+                tracing::info!("node is no longer stalled and has resumed renewing its lease")
             }
         }
     }

@@ -21,7 +21,7 @@ impl Log {
     fn new() -> Log {
         let mut log = Log { state: None, index: 0 };
         log.apply(ControlCommand::Found(Box::new(BootstrapConfig::example()))).unwrap();
-        let raise = RaiseLevel { level: features::FUNCTION_LOCKS, proven: vec![NodeId(1)] };
+        let raise = RaiseLevel { level: legacy::FUNCTION_LOCKS, proven: vec![NodeId(1)] };
         log.apply(ControlCommand::RaiseLevel(raise)).unwrap();
         for _ in 0..2 {
             log.apply(log.deploy(spec(OLD))).unwrap();

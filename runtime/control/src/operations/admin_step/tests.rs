@@ -89,7 +89,7 @@ impl OperationLog {
             ];
             candidates.extend(steps.map(|step| (step, Some(id))));
         }
-        if self.state.level() >= features::LATE_BACKUP_RENEWALS {
+        if self.state.level() >= legacy::LATE_BACKUP_RENEWALS {
             let table = &self.state.admin_operations;
             let operations = table.running().chain(table.ended().map(|record| &record.operation));
             for backup in operations.filter(|operation| operation.invocation.directory.is_some()) {
@@ -170,7 +170,7 @@ fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
 
 #[test]
 fn invariants_hold_on_all_short_sequences() {
-    for level in [features::OPERATIONS, features::LATE_BACKUP_RENEWALS] {
+    for level in [legacy::OPERATIONS, legacy::LATE_BACKUP_RENEWALS] {
         let log = OperationLog::new(level);
         assert!(explore(&log, log.index + 1, 5) > 5_000);
     }
@@ -180,9 +180,9 @@ fn invariants_hold_on_all_short_sequences() {
 #[test]
 fn renewal_restarts_backup_only_for_older_clusters_and_clients() {
     for (level, directory, restarts) in [
-        (features::OPERATIONS, Some("backup"), true),
-        (features::LATE_BACKUP_RENEWALS, None, true),
-        (features::LATE_BACKUP_RENEWALS, Some("backup"), false),
+        (legacy::OPERATIONS, Some("backup"), true),
+        (legacy::LATE_BACKUP_RENEWALS, None, true),
+        (legacy::LATE_BACKUP_RENEWALS, Some("backup"), false),
     ] {
         let mut log = OperationLog::new(level);
         let invocation = Invocation { directory: directory.map(Into::into), ..Invocation::default() };
@@ -209,7 +209,7 @@ fn outdated_client_starts_nothing() {
         &|since_index| AdminStep::DeleteState { since: since_index, deletion: deletion.clone() }.into(),
     ];
     for entry in entries {
-        let mut log = OperationLog::new(features::OPERATIONS);
+        let mut log = OperationLog::new(legacy::OPERATIONS);
         let since_index = log.index;
         log.apply(log.deploy()).unwrap();
         let outdated_error = OperationError::Outdated { subject: NAME.into() };
@@ -220,7 +220,7 @@ fn outdated_client_starts_nothing() {
 
 #[test]
 fn deletion_predating_restore_end_is_rejected() {
-    let mut log = OperationLog::new(features::OPERATIONS);
+    let mut log = OperationLog::new(legacy::OPERATIONS);
     log.apply(ControlCommand::RemoveWorkload(RemoveWorkload { name: NAME.into() })).unwrap();
     log.apply(restore(partial())).unwrap();
     let since_index = log.index;
@@ -231,7 +231,7 @@ fn deletion_predating_restore_end_is_rejected() {
 
 #[test]
 fn conversion_keeps_host_and_versions() {
-    let mut log = OperationLog::new(features::OPERATIONS);
+    let mut log = OperationLog::new(legacy::OPERATIONS);
     let with_host = |name: &str, replaces| {
         let mut spec = WorkloadSpec::new(BACKUP);
         spec.hosts = ["shop.example".parse().unwrap()].into();
@@ -253,7 +253,7 @@ fn level_raise_adopts_running_restore() {
     let id = log.index;
     assert_eq!(*log.state.admin_operations, AdminOperations::default());
     let proven_nodes = log.state.members.keys().copied().collect();
-    log.apply(ControlCommand::RaiseLevel(RaiseLevel { level: features::OPERATIONS, proven: proven_nodes }))
+    log.apply(ControlCommand::RaiseLevel(RaiseLevel { level: legacy::OPERATIONS, proven: proven_nodes }))
         .unwrap();
     assert!(log.state.admin_operations.check_unlocked(NAME).is_err());
     log.apply(restore(RestoreChange::End { restore: id })).unwrap();
@@ -262,7 +262,7 @@ fn level_raise_adopts_running_restore() {
 
 #[test]
 fn interrupted_backups_do_not_accumulate() {
-    let mut log = OperationLog::new(features::OPERATIONS);
+    let mut log = OperationLog::new(legacy::OPERATIONS);
     let first = log.index + 1;
     for token in 0..=BACKUPS_MAX as u64 {
         log.apply(ControlCommand::RetainForBackup(retain(token))).unwrap();
@@ -274,7 +274,7 @@ fn interrupted_backups_do_not_accumulate() {
 
 #[test]
 fn aborted_backup_cannot_be_renewed() {
-    let mut log = OperationLog::new(features::OPERATIONS);
+    let mut log = OperationLog::new(legacy::OPERATIONS);
     log.apply(ControlCommand::RetainForBackup(retain(9))).unwrap();
     log.apply(AdminStep::Abort { operation: log.index }.into()).unwrap();
     assert!(log.apply(ControlCommand::RetainForBackup(retain(9))).is_err());
@@ -285,7 +285,7 @@ fn aborted_backup_cannot_be_renewed() {
 fn superseded_backup_releases_messages() {
     let deletion = ControlCommand::DeleteState(DeleteState { name: NAME.into() });
     for command in [deletion, restore(partial())] {
-        let mut log = OperationLog::new(features::OPERATIONS);
+        let mut log = OperationLog::new(legacy::OPERATIONS);
         let invocation = Invocation { directory: Some("backup".into()), ..Invocation::default() };
         let first = FirstStep::Backup(retain(9));
         log.apply(AdminStep::Begin { since: log.index, invocation, first }.into()).unwrap();

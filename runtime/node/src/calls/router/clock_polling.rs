@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use shardloom_cluster::clock;
-use shardloom_control::features;
 use shardloom_protocol::peer::{PeerRequest, rpc};
 use shardloom_sharding::ids::{Epoch, NodeId};
 use shardloom_sharding::requests::attempts::PeerClock;
@@ -68,9 +67,6 @@ impl Relays {
 
     fn due_for_poll(&self, cluster: &ClusterClient) -> Vec<NodeId> {
         let (view, now) = (cluster.view(), clock::now());
-        if view.format_level < features::LIMITS {
-            return Vec::new();
-        }
         let clocks = &mut self.peers().clocks;
         clocks.retain(|node| view.members.contains_key(node));
         let poll_age = POLL_AGE.max(POLL_AGE_PER_MEMBER * view.members.len() as u32);

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use opentelemetry::KeyValue;
 use parking_lot::Mutex;
 use shardloom_cluster::clock;
-use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::call::{Call, CallReply, Executed, GuestRequest};
 use shardloom_protocol::peer::PeerReply;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
@@ -52,19 +51,18 @@ impl CallRouter {
     pub(super) async fn forward(
         &self,
         owner: ShardOwner,
-        format_level: FormatLevel,
+
         workload: &Arc<Workload>,
         route_state: &mut RouteState,
     ) -> RouteStep {
-        let large = replies_are_large(workload, owner.shard, format_level);
+        let large = replies_are_large(workload, owner.shard);
         let _permit = self.bulk_limiter.acquire(owner.node, &route_state.call, large).await;
         let trace = self
             .records
             .traces
             .context_from_headers(&route_state.call.request.headers)
             .map(|trace| (trace, Instant::now()));
-        let Some(forward) =
-            ForwardAttempt::prepare(&self.cluster, &self.relays, owner, format_level, route_state).await
+        let Some(forward) = ForwardAttempt::prepare(&self.cluster, &self.relays, owner, route_state).await
         else {
             return RouteStep::RetryLater;
         };
@@ -91,7 +89,7 @@ pub(super) struct ForwardAttempt<'a> {
     pub(super) cluster: &'a Arc<ClusterClient>,
     relays: &'a Relays,
     pub(super) owner: ShardOwner,
-    pub(super) format_level: FormatLevel,
+
     path: PeerPath,
     limit: Option<StartLimit>,
     /// Whether the reply's clock reading is worth storing.
@@ -104,7 +102,7 @@ impl<'a> ForwardAttempt<'a> {
         cluster: &'a Arc<ClusterClient>,
         relays: &'a Relays,
         owner: ShardOwner,
-        format_level: FormatLevel,
+
         route_state: &RouteState,
     ) -> Option<ForwardAttempt<'a>> {
         // In this order, a delay between the two clocks makes the deadline earlier.
@@ -116,9 +114,8 @@ impl<'a> ForwardAttempt<'a> {
             let peers = relays.peers();
             (peers.path(owner.node), peers.clocks.usable(owner.node, min_epoch, time_left))
         };
-        let forward =
-            ForwardAttempt { cluster, relays, owner, format_level, path, limit: None, wants_reading: false };
-        if format_level < features::LIMITS || time_left.is_zero() {
+        let forward = ForwardAttempt { cluster, relays, owner, path, limit: None, wants_reading: false };
+        if time_left.is_zero() {
             return Some(forward);
         }
         let owner_clock = match cached_clock {
@@ -145,10 +142,7 @@ impl<'a> ForwardAttempt<'a> {
         let class = match &route_state.call.kind {
             CallKind::Deliver(delivery) if delivery.bytes() > SMALL_BODY_BYTES_MAX => TrafficClass::Bulk,
             CallKind::Replace(_) | CallKind::Restore(_) => TrafficClass::Bulk,
-            _ => traffic_class(
-                &route_state.call.request,
-                replies_are_large(workload, self.owner.shard, self.format_level),
-            ),
+            _ => traffic_class(&route_state.call.request, replies_are_large(workload, self.owner.shard)),
         };
         let (deadline, retry_copy) =
             (route_state.call.deadline, route_state.call.kind.is_internal_query().then(|| bytes.clone()));
@@ -212,15 +206,9 @@ impl<'a> ForwardAttempt<'a> {
             request: Arc::clone(&route_state.call.request),
             limit: self.limit,
         };
-        route_state
-            .call
-            .kind
-            .to_peer_request(call, &route_state.call.identity, self.format_level)
-            .encode()
-            .map_err(|error| {
-                Problem::new(Code::Internal, format!("cannot forward the call: {error}"))
-                    .executed(Executed::No)
-            })
+        route_state.call.kind.to_peer_request(call, &route_state.call.identity).encode().map_err(|error| {
+            Problem::new(Code::Internal, format!("cannot forward the call: {error}")).executed(Executed::No)
+        })
     }
 
     /// Decides the call's next step from the owner's reply.
@@ -321,9 +309,9 @@ fn traffic_class(request: &GuestRequest, replies_are_large: bool) -> TrafficClas
 
 /// Returns whether the version that runs on `shard` may return replies that are too large for the normal
 /// class.
-pub(super) fn replies_are_large(workload: &Arc<Workload>, shard: ShardId, format_level: FormatLevel) -> bool {
+pub(super) fn replies_are_large(workload: &Arc<Workload>, shard: ShardId) -> bool {
     let reply_bytes = workload.on_shard(shard).spec.limits.reply_bytes.unwrap_or_default();
-    format_level >= features::LARGE_REPLIES && reply_bytes > SMALL_REPLY_BYTES_MAX
+    reply_bytes > SMALL_REPLY_BYTES_MAX
 }
 
 /// Limits concurrent forwarded calls with large bodies, per destination node.

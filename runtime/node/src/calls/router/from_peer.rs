@@ -3,7 +3,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use shardloom_control::features;
 use shardloom_protocol::call::{Call, CallReply};
 use shardloom_protocol::credentials::Credentials;
 use shardloom_sharding::route::HopState;
@@ -42,11 +41,6 @@ impl CallRouter {
         let deadline = Instant::now() + Duration::from_millis(call.time_left_ms.into());
         let view = self.catch_up(&call, deadline).await;
         let moved_reply = CallReply::Moved { epoch: view.map.epoch(call.shard) };
-        if matches!(identity, Identity::PreAuthorized(_)) && view.format_level >= features::OWNER_AUTH {
-            // At this format level the owner must authorize clients itself. The sender has not seen the new
-            // level yet, and will resend the call.
-            return moved_reply;
-        }
         if matches!(&identity, Identity::Client(Credentials::Gateway(caller)) if view.applied < caller.activation)
         {
             // This node may not know the gateway's grant yet.
@@ -91,8 +85,7 @@ impl CallRouter {
             return CallReply::Stale { epoch: permit.epoch() };
         }
         // If the sender used another version, it may have sent the call in the normal class.
-        let large = workload.activation == call.activation
-            && replies_are_large(&workload, call.shard, view.format_level);
+        let large = workload.activation == call.activation && replies_are_large(&workload, call.shard);
         let Call { id, request, limit, .. } = call;
         let call_request =
             CallRequest { id, request, kind, identity, streamed_bodies: bodies, in_flight, deadline };
@@ -106,8 +99,8 @@ impl CallRouter {
             dispatch(self.slots(&view), call.shard, permit, &workload, &call_request, attempt, limit).await;
         match step {
             RouteStep::Done(result) => limit_reply_size(to_wire(result), &call_request.request, large),
-            RouteStep::RetryAborted if view.format_level >= features::ABORTED_REPLIES => CallReply::Aborted,
-            RouteStep::Retry | RouteStep::RetryLater | RouteStep::RetryAborted => moved_reply,
+            RouteStep::RetryAborted => CallReply::Aborted,
+            RouteStep::Retry | RouteStep::RetryLater => moved_reply,
             RouteStep::RetryInDoubt => CallReply::InDoubt { epoch: view.map.epoch(call.shard) },
         }
     }

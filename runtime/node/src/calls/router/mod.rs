@@ -23,7 +23,6 @@ use std::time::Duration;
 
 use shardloom_cluster::clock;
 use shardloom_cluster::shards::serving::CallPermit;
-use shardloom_control::{FormatLevel, features};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::peer::ComponentRole;
@@ -41,7 +40,6 @@ use tokio_util::task::TaskTracker;
 use self::forward::BulkCallLimiter;
 pub use self::forward::streams;
 use self::relays::Relays;
-use self::streams::redirect_to_owner;
 use self::wait::{RECHECK_INTERVAL, REJECTED_RETRY_DELAY, rejection_problem};
 use super::cancel_handle::CancelHandle;
 use super::follow_up::FollowUp;
@@ -300,15 +298,8 @@ impl CallRouter {
                     dispatch(slots, shard, permit, &workload, &route_state.call, route_state.attempt, None)
                         .await
                 }
-                RouteAction::Forward(owner)
-                    if route_state.call.streamed_bodies.is_some()
-                        && view.format_level < features::STREAM_FORWARDING =>
-                {
-                    RouteStep::Done(redirect_to_owner(&view, owner, &workload, &route_state.call))
-                }
                 RouteAction::Forward(owner) => {
-                    self.forward(route_state.latest_owner(owner), view.format_level, &workload, route_state)
-                        .await
+                    self.forward(route_state.latest_owner(owner), &workload, route_state).await
                 }
                 RouteAction::Wait => {
                     self.wait(&view, shard, route_state, RECHECK_INTERVAL).await?;
@@ -336,11 +327,6 @@ impl CallRouter {
             }
             route_state.renew_id(&self.ids);
         }
-    }
-
-    /// Returns the format level that all nodes support.
-    pub fn formats(&self) -> FormatLevel {
-        self.cluster.view().format_level
     }
 
     /// Runs a call that this node originated, if it serves the shard.

@@ -15,7 +15,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::{Mutex, MutexGuard};
-use shardloom_control::features;
 use shardloom_protocol::call::CallReply;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, RelayRequest, rpc};
 use shardloom_sharding::ids::{Epoch, NodeId};
@@ -152,7 +151,7 @@ impl Relays {
 
     fn pick_third_node(&self, view: &View, destination: NodeId) -> Option<NodeId> {
         let unreachable = &self.peers().unreachable;
-        if view.format_level < features::RELAYS || !view.is_live(destination) {
+        if !view.is_live(destination) {
             return None;
         }
         let candidates = view

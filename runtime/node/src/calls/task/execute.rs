@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use shardloom_control::{AccessTokens, features};
+use shardloom_control::AccessTokens;
 use shardloom_host::{InvocationKind, StateView, Write};
 use shardloom_objects::object::scope_writes;
 use shardloom_objects::replies::IdempotentCall;
@@ -51,7 +51,7 @@ impl ShardTask {
         };
         // If authorization failed, the request still names the caller that another node assumed, who may have
         // stored replies here.
-        let idempotent = IdempotentCall::from_request(&request, cluster.format_level.0)
+        let idempotent = IdempotentCall::from_request(&request)
             .filter(|_| authorization.is_ok() && cx.call.query.is_none());
         let idempotent = match input.kind {
             CallKind::Send => idempotent.map(IdempotentCall::deferred),
@@ -67,7 +67,6 @@ impl ShardTask {
             Err(denied) => return cx.reject(denied.into()),
         };
         if input.kind.is_rate_limited()
-            && cluster.format_level >= features::OWNER_AUTH
             && let Err(problem) = check_rate_limits(&cx.services.limiter, &cx.run, cx.key())
         {
             return cx.reject(problem);

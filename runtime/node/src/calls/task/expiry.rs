@@ -2,7 +2,6 @@
 //! expiry is logged, so a later owner with a slower clock cannot revive the value (rule 37).
 
 use shardloom_objects::erasure::Erasure;
-use shardloom_objects::rows::EXPIRY_WATERMARK_FORMAT_LEVEL;
 use shardloom_objects::sweep::Sweep;
 use shardloom_objects::timers::EXPIRY_TIMER_NAME;
 use shardloom_sharding::protocol::rules::AllRules;
@@ -44,35 +43,23 @@ async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {
     if cx.handle.is_switching(cx.key())? {
         return Ok(None);
     }
-    // A build without expiry watermarks may own the shard next, and would expose expired values that are
-    // still stored. Delete them all until the cluster's format level supports watermarks.
-    let allow_partial_sweep = cx.services.cluster.view().format_level.0 >= EXPIRY_WATERMARK_FORMAT_LEVEL;
     let is_sweep_timer =
         matches!(&cx.input.kind, CallKind::Timer(command) if command.name == EXPIRY_TIMER_NAME);
-    let values_max = if allow_partial_sweep && !is_sweep_timer {
-        Sweep::FOREGROUND_VALUES_MAX
-    } else {
-        Sweep::BACKGROUND_VALUES_MAX
-    };
+    let values_max = if is_sweep_timer { Sweep::BACKGROUND_VALUES_MAX } else { Sweep::FOREGROUND_VALUES_MAX };
     let sweep = Sweep::new(cx.workload.spec.state_scope, cx.key(), values_max);
     // Nothing more expires until this node knows the cluster time.
     let now = cx.cluster_time_ms_or_zero();
-    loop {
-        let step = sweep.step(AllRules, &*cx.handle.view, now)?;
-        if step.is_empty() {
-            return Ok(None);
-        }
-        let expiry_watermark = step.expiry_watermark;
-        let writes = if allow_partial_sweep { step.into_writes() } else { step.removals };
-        let changes = CallChanges {
-            writes,
-            is_internal_write: true,
-            history: HistoryMode::Skip,
-            ..CallChanges::default()
-        };
-        cx.write(changes, &empty_reply()).await?;
-        if allow_partial_sweep {
-            return Ok(expiry_watermark);
-        }
+    let step = sweep.step(AllRules, &*cx.handle.view, now)?;
+    if step.is_empty() {
+        return Ok(None);
     }
+    let expiry_watermark = step.expiry_watermark;
+    let changes = CallChanges {
+        writes: step.into_writes(),
+        is_internal_write: true,
+        history: HistoryMode::Skip,
+        ..CallChanges::default()
+    };
+    cx.write(changes, &empty_reply()).await?;
+    Ok(expiry_watermark)
 }

@@ -12,8 +12,7 @@ use crate::cluster::state::{ShardWriteError, to_changes};
 
 impl CallContext<'_> {
     pub(super) fn feed_context(&self) -> FeedContext<'_> {
-        let level = self.services.cluster.view().format_level.0;
-        FeedContext { key: self.key(), level, now: self.cluster_time_ms_or_zero(), nonce: rand::random() }
+        FeedContext { key: self.key(), now: self.cluster_time_ms_or_zero(), nonce: rand::random() }
     }
 
     /// Computes a change to the feed, and logs the parts of large events. The caller must exclude the
@@ -24,7 +23,6 @@ impl CallContext<'_> {
     ) -> Result<FeedUpdate, ShardWriteError> {
         let update = feed::update(AllRules, &*self.handle.view, self.feed_context(), change);
         let mut update = update.map_err(|error| match error {
-            FeedError::TooLarge => ShardWriteError::TooLarge(error.to_string()),
             FeedError::Full => ShardWriteError::Busy(error.to_string()),
             FeedError::State(error) => error.into(),
         })?;

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 
 use shardloom_api::location::CallCause;
-use shardloom_control::features;
 use shardloom_host::{Request, StateError, StateView, Write};
 use shardloom_objects::inbox::{self, IncomingMessage};
 use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, row};
@@ -61,8 +60,7 @@ impl AuthorizedCall<'_> {
         request: &GuestRequest,
         idempotent: Option<IdempotentCall>,
     ) -> CallCompletion {
-        let is_bound = !self.workload.spec.callers.is_default()
-            && self.services.cluster.view().format_level >= features::BOUND_MESSAGE_IDS;
+        let is_bound = !self.workload.spec.callers.is_default();
         let id = message_ids::derive(self.call.id, is_bound);
         let ticket = message_ids::ticket(id, self.run.caller().as_deref());
         let message = InboxMessage {

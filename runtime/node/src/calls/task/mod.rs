@@ -56,7 +56,6 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::PriorOutcome;
-use shardloom_control::features;
 use shardloom_host::meter_cpu;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, ShardId};
@@ -286,7 +285,7 @@ impl ShardTask {
                     () = async { Box::pin(cluster.wait_for(has_moved)).await } => {}
                 }
             }
-            if view.format_level >= features::TIMERS && !time.is_known() {
+            if !time.is_known() {
                 // This happens only in the first milliseconds after startup. Guests need the time to set
                 // timers.
                 let _ = tokio::time::timeout(CLUSTER_TIME_TIMEOUT, time.wait_until_known()).await;

@@ -2,7 +2,6 @@
 
 use std::time::{Duration, Instant};
 
-use shardloom_control::features;
 use shardloom_objects::Write;
 use shardloom_objects::staged_restore::{handle_timeout, next_step, patch};
 use tokio::sync::RwLockReadGuard;
@@ -20,10 +19,6 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 impl CallContext<'_> {
     /// Stages the pages of `changes`, and replaces them with the rows that commit them.
     pub(super) async fn stage_patch(&self, changes: &mut CallChanges<'_>) -> Result<(), ShardWriteError> {
-        if self.services.cluster.view().format_level < features::PAGE_PATCHES {
-            let message = "until all nodes are upgraded, this call exceeds the limit of SQL pages per call";
-            return Err(ShardWriteError::TooLarge(message.into()));
-        }
         let (view, key) = (&*self.handle.view, self.key());
         if patch::is_blocked(view, key)? {
             let message =

@@ -6,12 +6,10 @@ use shardloom_host::{StateError, StateView, Write};
 use shardloom_objects::expiry::parse_ttl_row;
 use shardloom_objects::expiry_index::with_expiry;
 use shardloom_objects::feed::{FeedChange, FeedUpdate};
-use shardloom_objects::limits::ENTRY_BYTES_MAX;
 use shardloom_objects::messages::{SentMessage, decode};
 use shardloom_objects::outbox::staged_message;
-use shardloom_objects::parts::{PART_BYTES, UNSPLIT_BYTES_MAX, fit, is_value};
+use shardloom_objects::parts::{UNSPLIT_BYTES_MAX, fit, is_value};
 use shardloom_objects::replies::IdempotentCall;
-use shardloom_objects::rows::RowKind;
 use shardloom_objects::timers::with_timer_index;
 use shardloom_objects::{erasure, feed};
 use shardloom_protocol::batch::{Change, WriteBatch};
@@ -101,17 +99,6 @@ impl CallContext<'_> {
         changes.feed = feed::take_staged(&mut changes.writes).or(changes.feed);
         if fit(&changes.writes, UNSPLIT_BYTES_MAX) && !self.handle.may_have_chunks()? {
             return self.write_unchunked(changes, reply).await;
-        }
-        if self.services.cluster.view().format_level.0 < RowKind::Auxiliary.level() {
-            let entry_max = ENTRY_BYTES_MAX as usize;
-            if fit(&changes.writes, entry_max) {
-                return self.write_unchunked(changes, reply).await;
-            }
-            let message = format!(
-                "until all nodes are upgraded, a value is limited to {PART_BYTES} bytes and a call's writes to \
-             {entry_max} bytes"
-            );
-            return Err(ShardWriteError::TooLarge(message));
         }
         // Boxed because this path is rare.
         Box::pin(self.write_chunked(changes, reply)).await

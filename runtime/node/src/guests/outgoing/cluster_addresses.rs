@@ -16,9 +16,6 @@ use tokio::time::{Instant, timeout};
 
 use super::resolve;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::guests::outgoing::own_addresses";
-
 /// Time for which a resolved name is cached.
 const CACHE_TTL: Duration = Duration::from_secs(30);
 /// Time that a request waits for a node's name to resolve.
@@ -64,7 +61,7 @@ impl ClusterAddresses {
                         lookup_results.iter().map(|address| address.ip().to_canonical()).collect()
                 }
                 _ => {
-                    tracing::debug!(target: LOG_TARGET, host, "failed to resolve a node's hostname; using cached addresses")
+                    tracing::debug!(host, "failed to resolve a node's hostname; using cached addresses")
                 }
             }
         }

@@ -7,11 +7,10 @@ use shardloom_api::access::{AccessSecret, AccessToken, Bounds, Holder, NewAccess
 use shardloom_api::entry_time::Since;
 use shardloom_control::access::ParseRoleError;
 use shardloom_control::operations::{CreateAccessToken, CreateLimitedToken, RevokeAccessToken};
-use shardloom_control::{ControlCommand, TokenLimits, TokenRole, features};
+use shardloom_control::{ControlCommand, TokenLimits, TokenRole};
 use shardloom_protocol::digest::Digest;
 
 use crate::access::{AuthorizedAction, token_secret};
-use crate::cluster::builds;
 use crate::ingress::admin_request::AdminRequest;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -45,13 +44,6 @@ pub async fn create(
     let NewAccessToken { name, role, workloads, expires_in_s } = request.body;
     let role: TokenRole =
         role.0.parse().map_err(|error: ParseRoleError| Problem::new(Code::BadRequest, error.to_string()))?;
-    if !workloads.is_empty() || expires_in_s.is_some() {
-        let unsupported_error = |message| {
-            let message = format!("nodes on older releases would ignore this token's limits: {message}");
-            Problem::new(Code::Refused, message)
-        };
-        builds::wait_for_level(&server.cluster, features::TOKEN_LIMITS).await.map_err(unsupported_error)?;
-    }
     let limits = TokenLimits { workloads, ends_at_unix_ms: expiry_unix_ms(&server, expires_in_s)? };
     if !expires_within_creator(&request.authorization, &limits) {
         return Err(outlives_creator());

@@ -10,8 +10,8 @@ use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use shardloom_api::backup::{BackupQuery, Kept, Retained};
+use shardloom_control::ControlCommand;
 use shardloom_control::operations::{RetainForBackup, RetainMessages};
-use shardloom_control::{ControlCommand, features};
 use shardloom_protocol::peer::ShardPart;
 use shardloom_sharding::ids::ShardId;
 
@@ -47,11 +47,8 @@ pub async fn retain(
     server: Arc<NodeServer>,
     request: AdminRequest<BackupQuery>,
 ) -> Result<Retained, Problem> {
-    // Messages do not exist below that format level.
-    if let Some(deadline) =
-        retention_deadline(&server).filter(|_| server.cluster.view().format_level >= features::MESSAGES)
-    {
-        let command = match backup_id(&server, &request) {
+    if let Some(deadline) = retention_deadline(&server) {
+        let command = match request.query.backup {
             Some(backup) => {
                 ControlCommand::RetainForBackup(RetainForBackup { backup, until: Some(deadline) })
             }
@@ -72,16 +69,11 @@ pub async fn release(
     server: Arc<NodeServer>,
     request: AdminRequest<BackupQuery>,
 ) -> Result<Retained, Problem> {
-    if let Some(backup) = backup_id(&server, &request) {
+    if let Some(backup) = request.query.backup {
         let release = ControlCommand::RetainForBackup(RetainForBackup { backup, until: None });
         server.cluster.write_and_await_all_nodes(&request.authorization, release).await?;
     }
     Ok(Retained {})
-}
-
-/// Returns the ID of the requesting backup, if the format level supports backup IDs.
-fn backup_id(server: &NodeServer, request: &AdminRequest<BackupQuery>) -> Option<u64> {
-    request.query.backup.filter(|_| server.cluster.view().format_level >= features::BACKUP_IDS)
 }
 
 /// `GET /v1/admin/backup/shards/{shard}`. A truncated body is recognizable by its missing end marker.

@@ -21,9 +21,6 @@ use crate::ingress::auth::Authorized;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::front::admin_api::components";
-
 /// Accepts a component if it is complete, matches the digest in the path and can run. Otherwise nothing is
 /// stored.
 pub async fn upload(
@@ -132,7 +129,7 @@ fn admission_problem(error: &AdmitError, bytes_max: u64) -> Problem {
         AdmitError::Directory(source) if source.kind() == std::io::ErrorKind::StorageFull => disk_full(),
         error if error.is_retryable() => {
             let reason = with_sources(error);
-            tracing::error!(target: LOG_TARGET, reason, "failed to process uploaded component");
+            tracing::error!(reason, "failed to process uploaded component");
             Problem::new(Code::Internal, reason).executed(Executed::No)
         }
         error => Problem::new(Code::BadRequest, with_sources(error)),

@@ -7,7 +7,6 @@ use shardloom_api::load::{
     CallRates, KeyShard, KeyShardQuery, LoadQuery, ROWS_DEFAULT, ROWS_MAX, TopKey, TopLoad, TopNode,
     TopShard, TopWorkload,
 };
-use shardloom_control::features;
 use shardloom_protocol::load::{KeyReport, LoadRates, ShardReport, SummaryRequest, WorkloadReport};
 use shardloom_sharding::ids::ShardId;
 
@@ -65,7 +64,6 @@ pub async fn top(server: Arc<NodeServer>, request: AdminRequest<LoadQuery>) -> R
         shards: load.shards.into_iter().map(shard_row).collect(),
         keys: may_see_keys.then(|| load.keys.into_iter().map(key_row).collect()),
         missing_nodes: format_node_ids(load.missing_nodes),
-        upgrading: view.format_level < features::LOAD_REPORTS,
     })
 }
 

@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use shardloom_api::access::{JoinToken, NewJoinToken};
 use shardloom_api::nodes::{ChangedNode, NodeState, Quarantine, Removal, SteppedDown};
-use shardloom_control::operations::{self, Decide, Decision, Release, RemoveMember, SetMemberStatus};
-use shardloom_control::{ControlCommand, MembershipState, features};
+use shardloom_control::operations::{self, Decide, Decision, Release};
+use shardloom_control::{ControlCommand, MembershipState};
 use shardloom_sharding::ids::NodeId;
 
 use super::access::join_token_lifetime;
@@ -14,9 +14,6 @@ use crate::ingress::admin_request::AdminRequest;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::{Member, View};
-
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::front::admin_api::nodes";
 
 /// `POST /v1/admin/tokens`
 pub async fn create_token(
@@ -99,14 +96,7 @@ pub async fn release(server: Arc<NodeServer>, request: AdminRequest) -> Result<C
 /// Builds a membership change that is ignored if another decision about the node is committed first. This
 /// matters because a request keeps running after its client has disconnected and contacted another node.
 fn decision_command(server: &NodeServer, node: NodeId, decision: Decision) -> ControlCommand {
-    let view = server.cluster.view();
-    match decision {
-        _ if view.format_level >= features::CONDITIONAL_MEMBERSHIP_CHANGES => {
-            ControlCommand::Decide(Decide { node, seen: view.applied, decision })
-        }
-        Decision::Stand(status) => ControlCommand::SetStanding(SetMemberStatus { node, standing: status }),
-        Decision::Remove { force } => ControlCommand::RemoveMember(RemoveMember { node, force }),
-    }
+    ControlCommand::Decide(Decide { node, seen: server.cluster.view().applied, decision })
 }
 
 fn parse_node_id(id: &str) -> Result<NodeId, Problem> {
@@ -170,7 +160,7 @@ async fn transfer_leadership_from(server: &NodeServer, node: NodeId) {
     if server.cluster.view().leader == Some(node)
         && let Err(error) = server.cluster.step_down().await
     {
-        tracing::info!(target: LOG_TARGET, %node, %error, "failed to transfer leadership");
+        tracing::info!(%node, %error, "failed to transfer leadership");
     }
 }
 

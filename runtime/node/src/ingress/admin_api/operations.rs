@@ -9,7 +9,6 @@ use shardloom_api::operations::{
 };
 use shardloom_control::TokenRole;
 use shardloom_control::admin_operations::{self as control, EndReason, OperationKind};
-use shardloom_control::features;
 use shardloom_control::operations::{AdminStep, FirstStep, RetainForBackup, StartConversion};
 
 use super::backup::retention_deadline;
@@ -36,7 +35,7 @@ pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Oper
         _ => AdminOperation { token: None, directory: None, options: Vec::new(), ..operation },
     };
     Ok(OperationList {
-        index: (view.format_level >= features::OPERATIONS).then_some(view.applied),
+        index: Some(view.applied),
         operations: view.operations.running().map(describe).chain(ended_operations).map(redact).collect(),
     })
 }
@@ -91,12 +90,8 @@ pub async fn commit(
     request: AdminRequest<(), StoredBackup>,
 ) -> Result<Completed, Problem> {
     let operation = parse_id(&request.parameter)?;
-    let step = if server.cluster.view().format_level >= features::BACKUP_COMMITS {
-        let now = server.router.time.now().unwrap_or_else(now_unix_ms);
-        AdminStep::CommitBackup { operation, unix_ms: (!request.body.partial).then_some(now) }
-    } else {
-        AdminStep::Complete { operation }
-    };
+    let now = server.router.time.now().unwrap_or_else(now_unix_ms);
+    let step = AdminStep::CommitBackup { operation, unix_ms: (!request.body.partial).then_some(now) };
     server.cluster.write_and_await_all_nodes(&request.authorization, step.into()).await?;
     Ok(Completed {})
 }

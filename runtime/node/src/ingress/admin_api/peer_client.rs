@@ -1,6 +1,6 @@
 //! Sends admin API requests to other nodes on behalf of a client, over HTTP and with the client's token. Each
 //! node makes its own authorization decision, and a browser only needs to reach one node. The requests travel
-//! over the peer link or, below format level 11, to the nodes' HTTP addresses.
+//! over the peer link.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,17 +18,13 @@ use hyper_util::rt::TokioIo;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shardloom_api::Endpoint;
-use shardloom_control::features;
 use shardloom_protocol::peer::PeerRequest;
 use shardloom_sharding::ids::NodeId;
-use shardloom_transport::outbound::TrustStore;
-use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
+use shardloom_transport::Tunnel;
 use tokio::time::{Instant, timeout};
 
 use crate::calls::router::streams;
 use crate::cluster::ClusterClient;
-use crate::ingress::connection::ViaTls;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
@@ -45,8 +41,6 @@ const LINE_BYTES_MAX: usize = 1 << 20;
 pub struct PeerApiClient {
     cluster: Arc<ClusterClient>,
     authorization: HeaderValue,
-    /// Whether the client connected over TLS, in which case the other nodes are expected to require it too.
-    use_tls: bool,
 }
 
 impl PeerApiClient {
@@ -54,11 +48,9 @@ impl PeerApiClient {
     pub fn from_parts(parts: &Parts, server: &NodeServer) -> Result<PeerApiClient, Problem> {
         let authorization = parts.headers.get(header::AUTHORIZATION).cloned();
         let missing_token = || Problem::new(Code::Unauthenticated, "no token was provided");
-        let use_tls = parts.extensions.get::<ViaTls>().is_some();
         Ok(PeerApiClient {
             cluster: Arc::clone(&server.cluster),
             authorization: authorization.ok_or_else(missing_token)?,
-            use_tls,
         })
     }
 
@@ -99,31 +91,12 @@ impl PeerApiClient {
             .header(header::CONNECTION, "close")
             .body(Empty::new())
             .map_err(|error| error.to_string())?;
-        if view.format_level >= features::API_TUNNELS {
-            let tunnel = self.cluster.tunnel(node, Instant::now() + RESPONSE_TIMEOUT).await;
-            let mut tunnel = tunnel.map_err(|error| error.to_string())?;
-            streams::write_request(&mut tunnel, &PeerRequest::AdminApi)
-                .await
-                .map_err(|error| error.to_string())?;
-            return send_request(tunnel, request).await;
-        }
-        if view.members.get(&view.this_node).is_some_and(|own_addresses| *own_addresses.http == *address) {
-            return Err(format!(
-                "the node has the same HTTP address as this node ({address}): give each node its own --http"
-            ));
-        }
-        let stream = TcpStream::connect(address).await.map_err(|error| format!("{address}: {error}"))?;
-        if !self.use_tls {
-            return send_request(stream, request).await;
-        }
-        let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
-        let tls_stream = TrustStore::system().map_err(|error| error.to_string())?.connect(host, stream).await;
-        let message = |error| {
-            format!(
-                "the node's certificate is not trusted for {host} ({error}): connect to that node directly"
-            )
-        };
-        send_request(tls_stream.map_err(message)?, request).await
+        let tunnel = self.cluster.tunnel(node, Instant::now() + RESPONSE_TIMEOUT).await;
+        let mut tunnel = tunnel.map_err(|error| error.to_string())?;
+        streams::write_request(&mut tunnel, &PeerRequest::AdminApi)
+            .await
+            .map_err(|error| error.to_string())?;
+        send_request(tunnel, request).await
     }
 }
 
@@ -133,10 +106,7 @@ struct PeerResponse {
     connection: BoxFuture<'static, ()>,
 }
 
-async fn send_request<S>(stream: S, request: Request<Empty<Bytes>>) -> Result<PeerResponse, String>
-where
-    S: AsyncRead + AsyncWrite + Send + Unpin + 'static,
-{
+async fn send_request(stream: Tunnel, request: Request<Empty<Bytes>>) -> Result<PeerResponse, String> {
     let (mut sender, connection) =
         http1::handshake(TokioIo::new(stream)).await.map_err(|error| error.to_string())?;
     // Fused, because it is polled again after it completes.

@@ -10,20 +10,16 @@ use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use shardloom_api::backup::Kept;
 use shardloom_api::objects::{ObjectQuery, REPLACED_BYTES_MAX, RowPatchResult, StagedRestoreResult};
-use shardloom_api::restore::{
-    Begin, Done, GivenUp, Restore, RestoreStage, RestoredShard, Restores, Step, StepName, Which,
-};
+use shardloom_api::restore::{Begin, Done, GivenUp, Restore, RestoreStage, RestoredShard, Restores, Which};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::peer::{self, RestoreRows, RestoreShard, RestoreStep};
+use shardloom_protocol::peer::RestoreRows;
 use shardloom_protocol::shard_file::{StateRow, decode_rows};
-use shardloom_sharding::ids::ShardId;
 
 use super::backup::parse_shard;
-use crate::access::AuthorizedAction;
 use crate::ingress::admin_request::{AdminRequest, PathParam, parse_query};
 use crate::ingress::auth::Authorized;
 use crate::objects::{inspect, staged_restore};
-use crate::operate::backup::{restore, restore_by_shard};
+use crate::operate::backup::restore;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -77,15 +73,15 @@ pub async fn abort(server: Arc<NodeServer>, request: AdminRequest) -> Result<Giv
     Ok(GivenUp { rows_deleted: restore::abort(&server, &request.authorization).await? })
 }
 
-/// `POST /v1/admin/restore/shards/{shard}?restore=NUMBER`, or `?backup=SHA256&step=begin|rows|end`
+/// `POST /v1/admin/restore/shards/{shard}?restore=NUMBER`
 pub async fn shard(
     State(server): State<Arc<NodeServer>>,
-    Authorized(authorization): Authorized,
+    _: Authorized,
     PathParam(shard): PathParam,
-    RawQuery(step): RawQuery,
+    RawQuery(raw_query): RawQuery,
     rows: Result<Bytes, BytesRejection>,
 ) -> Result<Json<RestoredShard>, Problem> {
-    let step: Step = parse_query(step.as_deref().unwrap_or_default())?;
+    let Which { restore } = parse_query(raw_query.as_deref().unwrap_or_default())?;
     let rows = rows.map_err(|error| match error.status() {
         StatusCode::PAYLOAD_TOO_LARGE => {
             Problem::new(Code::BodyTooLarge, "too many rows: send smaller batches")
@@ -93,17 +89,8 @@ pub async fn shard(
         _ => Problem::new(Code::BadRequest, error.body_text()),
     })?;
     let shard = parse_shard(&shard)?;
-    let stage = match step {
-        Step { restore: Some(restore), backup: None, step: None } => {
-            restore::write_rows(&server, RestoreRows { shard, restore, rows }).await?;
-            RestoreStage::Begun
-        }
-        Step { restore: None, backup: Some(backup), step: Some(step) } => {
-            restore_single_shard(&server, &authorization, shard, backup, step, rows).await?
-        }
-        _ => return Err(Problem::new(Code::BadRequest, "the `restore` query parameter is required")),
-    };
-    Ok(Json(RestoredShard { shard: shard.0, state: stage }))
+    restore::write_rows(&server, RestoreRows { shard, restore, rows }).await?;
+    Ok(Json(RestoredShard { shard: shard.0, state: RestoreStage::Begun }))
 }
 
 /// `PUT /v1/workloads/{name}/rows?key=KEY`
@@ -136,34 +123,4 @@ async fn read_object_rows(body: Body) -> Result<Vec<StateRow>, Problem> {
         |error: &dyn std::fmt::Display| Problem::new(Code::BadRequest, format!("invalid rows: {error}"));
     let bytes = to_bytes(body, REPLACED_BYTES_MAX).await.map_err(|error| bad_request(&error))?;
     decode_rows(bytes).map_err(|error| bad_request(&error))
-}
-
-/// Runs one step of a single-shard restore.
-async fn restore_single_shard(
-    server: &NodeServer,
-    authorization: &AuthorizedAction,
-    shard: ShardId,
-    backup: Digest,
-    step: StepName,
-    rows: Bytes,
-) -> Result<RestoreStage, Problem> {
-    let is_last_step = matches!(step, StepName::End);
-    let step = match step {
-        StepName::Begin => RestoreStep::Begin,
-        StepName::Rows => RestoreStep::Rows(rows),
-        StepName::End => RestoreStep::End,
-    };
-    let restore_result = restore_by_shard::restore(server, RestoreShard { shard, backup, step }).await;
-    if is_last_step {
-        // One audit entry per shard. The audit log merges consecutive ones.
-        let rejection = restore_result.as_ref().err().map(|problem| problem.detail.clone());
-        server
-            .cluster
-            .record_audit(authorization, "restore a shard from a backup".into(), Some(backup), rejection)
-            .await;
-    }
-    restore_result.map(|stage| match stage {
-        peer::RestoreStage::Begun => RestoreStage::Begun,
-        peer::RestoreStage::Ended => RestoreStage::Ended,
-    })
 }

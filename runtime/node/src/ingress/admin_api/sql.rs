@@ -24,7 +24,7 @@ pub async fn execute(
     let AdminRequest { authorization, parameter: name, body, .. } = request;
     let key = body.key.clone();
     let command = sql::to_command(body)?;
-    sql::check_target(&server, &name, &key).await?;
+    sql::check_target(&server, &name, &key)?;
     if command.is_write {
         // A statement that has started commits even if its client disconnects, and must still be audited.
         let task_server = Arc::clone(&server);
@@ -43,7 +43,7 @@ pub async fn execute(
 pub async fn export(State(server): State<Arc<NodeServer>>, request: Request) -> Result<Response, Problem> {
     let AdminRequest { authorization, parameter: name, query, .. } =
         AdminRequest::parse(&EXPORT, request).await?;
-    sql::check_target(&server, &name, &query.key).await?;
+    sql::check_target(&server, &name, &query.key)?;
     let (reader, first) = DatabaseReader::start(&server, &name, &query.key).await?;
     audit_read(&server, &authorization, "export the database of", &name, &query.key).await;
     let headers = [

@@ -20,9 +20,6 @@ use crate::problem::Problem;
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::front::admin_api::traffic";
-
 /// Number of sampling intervals in a minute.
 const INTERVALS_PER_MINUTE: usize = (60 / INTERVAL_S) as usize;
 
@@ -48,7 +45,7 @@ pub async fn traffic(
         match traffic {
             Ok(traffic) => aggregate.add(&traffic),
             Err(reason) => {
-                tracing::debug!(target: LOG_TARGET, %node, why = reason, "failed to fetch call statistics from a peer");
+                tracing::debug!(%node, why = reason, "failed to fetch call statistics from a peer");
                 aggregate.not_counted_on.push(id(node));
             }
         }

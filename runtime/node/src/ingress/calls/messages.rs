@@ -14,7 +14,6 @@ use shardloom_api::endpoint::encode_segment;
 use shardloom_api::messages::{
     FateQuery, ManyMessages, MessageAck, MessageChange, MessageListQuery, Messages, MessagesChanged, Sent,
 };
-use shardloom_control::features;
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::key_from::KeyFrom;
@@ -26,7 +25,6 @@ use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond}
 use crate::access::{RunRequest, Trigger, check_access};
 use crate::calls::message_ids;
 use crate::calls::request::CallKind;
-use crate::cluster::builds;
 use crate::ingress::admin_request::{AdminRequest, parse_query};
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::objects::messages::{listing, sent};
@@ -45,10 +43,6 @@ pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Re
         Ok(target) => CallTarget { kind: CallKind::Send, ..target },
         Err(problem) => return problem.into_response(),
     };
-    if let Err(message) = builds::wait_for_level(&server.cluster, features::MESSAGES).await {
-        return Problem::new(Code::Refused, format!("messages are not available yet: {message}"))
-            .into_response();
-    }
     let (workload, key) = (target.workload.clone(), target.key.clone());
     let view = server.router.view_for_workload(&workload).await;
     let call_response = async {

@@ -27,7 +27,6 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
 use shardloom_api::calls::CallParams;
-use shardloom_control::features;
 use shardloom_host::fields;
 use shardloom_protocol::call::{CALLER, Executed, GuestRequest, HttpTarget, is_preflight};
 use shardloom_protocol::credentials::Credentials;
@@ -247,7 +246,7 @@ pub(super) async fn execute(
         // The body is now fully buffered, whatever its transfer encoding was.
         guest_headers.push((header::CONTENT_LENGTH.as_str().to_owned(), body.len().to_string()));
     }
-    if http.is_some() && matches!(kind, CallKind::Call) && view.format_level >= features::TRAILERS {
+    if http.is_some() && matches!(kind, CallKind::Call) {
         append_trailers(&mut guest_headers, trailers);
     }
     let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
@@ -307,7 +306,7 @@ pub(super) async fn admit(
     };
     let mut caller = None;
     // Without a lease, this node's tokens and workload versions may be stale.
-    if view.lease_live || view.format_level < features::OWNER_AUTH {
+    if view.lease_live {
         caller = check_access(
             &identity,
             RunRequest::new(Arc::clone(workload), trigger, target.method_or_path()).with_grants(view),
@@ -315,10 +314,7 @@ pub(super) async fn admit(
         )?
         .caller();
     }
-    let permit = server
-        .admission
-        .acquire_key_permit(&server.cluster, workload, &target.key, view.format_level)
-        .await?;
+    let permit = server.admission.acquire_key_permit(&server.cluster, workload, &target.key).await?;
     if workload.spec.http.is_some() {
         guest_headers.retain(|(name, _)| !forwarded::NAMES.contains(&name.as_str()));
         if headers::accepts_trailers(request_headers) {

@@ -53,9 +53,6 @@ use self::unread::UnreadTracker;
 use crate::calls::in_flight::ConnectionBudget;
 use crate::server::shutdown::Shutdown;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::front::connection";
-
 /// Time for which a connection is still read after its last response, so that a client that is still sending
 /// receives it. Closing immediately would reset the connection and discard the response.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -284,7 +281,7 @@ async fn serve_one<I>(
                 // Connection errors are the client's concern.
                 ended = &mut serve_future => {
                     let Err(error) = ended else { break true };
-                    tracing::debug!(target: LOG_TARGET, %from, ?error, "connection closed with an error");
+                    tracing::debug!(%from, ?error, "connection closed with an error");
                     break error.is_parse();
                 }
                 // The connection closes after its next response or once it is idle. Its timeouts are checked

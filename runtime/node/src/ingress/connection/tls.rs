@@ -16,9 +16,6 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use super::listener::PlainListener;
 use crate::server::certificate_expiry::CertificateExpiry;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::front::connection::tls";
-
 /// Maximum number of concurrent handshakes. Each costs a signature, and unauthenticated clients can start any
 /// number of them.
 const HANDSHAKES_MAX: usize = 256;
@@ -69,7 +66,7 @@ impl TlsListener {
     /// Applies the result of a reload. Open connections keep their original certificate.
     fn apply_reload(&mut self, reload_result: Result<ReloadResult, JoinError>) {
         let Ok((files, reload_result)) = reload_result else {
-            tracing::error!(target: LOG_TARGET,
+            tracing::error!(
                 "HTTPS certificate reload task failed: restart the node to load a new certificate"
             );
             return;
@@ -82,7 +79,7 @@ impl TlsListener {
             }
             Ok(None) => {}
             Err(error) => {
-                tracing::warn!(target: LOG_TARGET, %error, "failed to reload the HTTPS certificate; keeping the previous one");
+                tracing::warn!(%error, "failed to reload the HTTPS certificate; keeping the previous one");
             }
         }
     }
@@ -112,8 +109,8 @@ impl Listener for TlsListener {
                 Some(reload_result) = self.reloads.join_next(), if !self.reloads.is_empty() => self.apply_reload(reload_result),
                 Some(done) = self.handshakes.join_next(), if !self.handshakes.is_empty() => match done {
                     Ok(Ok(accepted)) => return accepted,
-                    Ok(Err(error)) => tracing::debug!(target: LOG_TARGET, %error, "a client did not finish its TLS handshake"),
-                    Err(error) => tracing::debug!(target: LOG_TARGET, %error, "TLS handshake task failed"),
+                    Ok(Err(error)) => tracing::debug!(%error, "a client did not finish its TLS handshake"),
+                    Err(error) => tracing::debug!(%error, "TLS handshake task failed"),
                 },
             }
         }

@@ -15,14 +15,11 @@ use crate::calls::request::CallKind;
 use crate::objects::internal_call;
 use crate::server::NodeServer;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::objects::live::socket_ends";
-
 /// Notifies the owner that a socket on this node has closed. If that fails, the owner detects it by itself.
 pub async fn notify_closed(server: &NodeServer, ObjectName { workload, key }: ObjectName, socket: SocketId) {
     let kind = CallKind::SocketsClosed(Arc::new(ClosedSockets::Noticed(socket)));
     if let Err(problem) = internal_call::run(server, &workload, &key, kind).await {
-        tracing::debug!(target: LOG_TARGET, %socket, problem.detail, "failed to notify the owner of a closed WebSocket");
+        tracing::debug!(%socket, problem.detail, "failed to notify the owner of a closed WebSocket");
     }
 }
 

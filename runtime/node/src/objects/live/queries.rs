@@ -4,9 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
-use shardloom_control::FormatLevel;
 use shardloom_host::{GuestQuery, GuestQueryError};
-use shardloom_objects::rows::LIVE_SINCE;
 use shardloom_protocol::call::{GuestRequest, HttpTarget};
 use shardloom_protocol::live::{ObjectName, QuerySource};
 use shardloom_threads::run_on_call_threads;
@@ -17,8 +15,6 @@ use crate::calls::outcome::failure_problem;
 use crate::calls::records::failures::truncate_text;
 use crate::calls::request::{CallKind, CallRequest};
 use crate::calls::task::{QUERY_TIMEOUT, http_target};
-use crate::cluster::builds;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// Executes the queries of this node's guests. Their number is limited by the number of running calls.
@@ -83,17 +79,4 @@ pub async fn query_object(
         Ok(reply) => Err(GuestQueryError::Failed(format!("status {}: {}", reply.status, text(&reply.body)))),
         Err(failure) => Err(GuestQueryError::Declined(failure_problem(failure).detail)),
     }
-}
-
-/// Waits until the cluster's format level supports queries. Fails if some nodes run a build that does not.
-pub async fn require_format_level(server: &NodeServer) -> Result<(), Problem> {
-    if server.router.formats() >= FormatLevel(LIVE_SINCE) {
-        return Ok(());
-    }
-    let is_reached = Box::pin(builds::wait_for_level(&server.cluster, FormatLevel(LIVE_SINCE))).await;
-    // A node without a lease may not know the format level, so its client should retry.
-    let code = if server.cluster.view().lease_live { Code::Refused } else { Code::NoLeader };
-    is_reached.map_err(|message| {
-        Problem::new(code, format!("queries, feeds and WebSockets are not available yet: {message}"))
-    })
 }

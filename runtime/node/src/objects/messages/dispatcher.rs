@@ -24,9 +24,6 @@ use crate::server::NodeServer;
 use crate::view::View;
 use crate::view::owned_shards::OwnedShards;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::objects::messages::post";
-
 /// Delay before rechecking whether this node serves a shard that it owns.
 const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Interval for checking whether a backup has finished and for refreshing metrics.
@@ -185,7 +182,7 @@ impl MessageDispatcher<'_> {
             Ok(DeliveryProgress::Retained) => drop(self.retained.insert(channel.from.clone())),
             Ok(DeliveryProgress::Delivered | DeliveryProgress::Empty) => {}
             Err(reason) => {
-                tracing::debug!(target: LOG_TARGET, way = ?channel, why = %reason, "message delivery failed")
+                tracing::debug!(way = ?channel, why = %reason, "message delivery failed")
             }
         }
         self.undelivered.channels().finish(self.undelivered.now(), channel, outcome);

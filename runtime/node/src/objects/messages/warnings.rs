@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shardloom_control::features;
 use shardloom_objects::messages::DEAD_LETTER;
 use shardloom_protocol::messages::{BlockedMessages, MessageAlert};
 use shardloom_protocol::peer::rpc;
@@ -21,14 +20,10 @@ const STUCK_REPORT_AFTER_MS: u64 = 3_000;
 
 /// Collects warnings from all live nodes.
 pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
-    if view.format_level < features::MESSAGES {
-        return Vec::new();
-    }
     let (nodes, local) = (view.live_nodes().collect(), || local_alerts(server));
     let alerts =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::MessageAlerts, PEER_TIMEOUT, local);
-    let (nodes, local) =
-        (view.live_nodes_supporting(features::STUCK_REPORTS), || async { local_blocked(server) });
+    let (nodes, local) = (view.live_nodes().collect(), || async { local_blocked(server) });
     let blocked_channels =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::BlockedMessages, PEER_TIMEOUT, local);
     let (alerts, blocked_channels) = tokio::join!(alerts, blocked_channels);

@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::nodes::NodeRole;
-use shardloom_control::features;
 use shardloom_sharding::cluster_time::median;
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::rules::AllRules;
@@ -18,17 +17,10 @@ const POLL_INTERVAL: Duration = Duration::from_secs(10);
 /// Delay before polling again if too few voters responded.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Keeps cluster time up to date, once the format level supports timers.
+/// Keeps cluster time up to date.
 pub async fn run(server: &NodeServer) {
-    let mut view_changes = server.cluster.changed();
     loop {
         let view = server.cluster.view();
-        if view.format_level < features::TIMERS {
-            if view_changes.changed().await.is_err() {
-                return;
-            }
-            continue;
-        }
         let clock_offsets = server.clocks.measure_all(&server.cluster, &view).await;
         let time = cluster_time(&view, &clock_offsets, now_unix_ms(), server.router.time.now());
         if let Some(time) = time {

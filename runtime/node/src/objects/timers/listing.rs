@@ -2,9 +2,7 @@
 
 use std::sync::Arc;
 
-use futures::future::try_join_all;
 use shardloom_api::timers::{Act, Timer as ApiTimer, TimerAck, TimerChange, TimerListQuery, Timers};
-use shardloom_control::features;
 use shardloom_host::StateError;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{DEAD_LETTER, Timer, TimerName, is_internal};
@@ -14,7 +12,6 @@ use shardloom_protocol::timers::{ListedTimer, TimerAction, TimerCommand, TimersR
 
 use crate::access::AuthorizedAction;
 use crate::calls::request::CallKind;
-use crate::cluster::builds;
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escape;
 use crate::objects::internal_call::{self, QueuedChange};
@@ -116,7 +113,7 @@ pub async fn change(
     workload: &str,
     change: TimerChange,
 ) -> Result<TimerAck, Problem> {
-    let kind = call_kind(server, &change).await?;
+    let kind = call_kind(&change)?;
     let description = format!("{} the timer {:?} of {:?} in {workload}", change.act, change.name, change.key);
     internal_call::run_audited(server, authorization, description, workload, &change.key, kind)
         .await
@@ -132,21 +129,14 @@ pub async fn change_many(
     changes: Vec<TimerChange>,
 ) -> Result<usize, Problem> {
     internal_call::check_change_count(changes.len(), "timer")?;
-    let kinds = try_join_all(changes.iter().map(|change| call_kind(server, change))).await?;
+    let kinds = changes.iter().map(call_kind).collect::<Result<Vec<_>, _>>()?;
     let changes = changes.iter().zip(kinds);
     let changes =
         changes.map(|(change, kind)| QueuedChange { key: &change.key, act: change.act, kind }).collect();
     internal_call::apply_changes(server, authorization, workload, "timer", changes).await
 }
 
-async fn call_kind(server: &NodeServer, change: &TimerChange) -> Result<CallKind, Problem> {
-    if change.given_up {
-        let unsupported_error =
-            |reason| Problem::new(Code::Refused, format!("cannot change all dead-lettered timers: {reason}"));
-        builds::wait_for_level(&server.cluster, features::DEAD_LETTER_CONDITION)
-            .await
-            .map_err(unsupported_error)?;
-    }
+fn call_kind(change: &TimerChange) -> Result<CallKind, Problem> {
     let action = match (change.act, change.given_up) {
         (Act::Run, true) => TimerAction::RunGivenUp,
         (Act::Drop, true) => TimerAction::DropSetAside,

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shardloom_control::features;
 use shardloom_objects::timers::{DEAD_LETTER, due_until};
 use shardloom_protocol::peer::rpc;
 use shardloom_protocol::timers::TimerAlert;
@@ -22,7 +21,7 @@ const COUNTED_ROWS_MAX: usize = 1_000;
 
 /// Collects timer warnings from all live nodes.
 pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
-    if view.format_level < features::TIMERS || view.workloads.is_empty() {
+    if view.workloads.is_empty() {
         return Vec::new();
     }
     let (nodes, local) = (view.live_nodes().collect(), || local_alerts(server));

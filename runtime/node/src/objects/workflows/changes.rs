@@ -9,7 +9,6 @@ use shardloom_api::workflows::{
     BATCH_RUNS_MAX, WorkflowBatch, WorkflowBatchResult, WorkflowChange, WorkflowChanged, WorkflowRun,
     WorkflowStatus,
 };
-use shardloom_control::features;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
 
@@ -33,7 +32,7 @@ pub async fn change(
     change: WorkflowChange,
 ) -> Result<WorkflowChanged, Problem> {
     let WorkflowChange { key, method, arguments } = change;
-    check_method(server, &method, &["signal", "resume", "cancel"])?;
+    check_method(&method, &["signal", "resume", "cancel"])?;
     let (stalls, _) = dead_letters(server, workload, std::slice::from_ref(&key)).await?;
     let reader = RunReader { server, workload, key: &key };
     // Another class may have methods with these names.
@@ -54,7 +53,7 @@ pub async fn change_many(
     batch: WorkflowBatch,
 ) -> Result<WorkflowBatchResult, Problem> {
     let WorkflowBatch { mut keys, ref method, ref arguments, ref filter } = batch;
-    check_method(server, method, &["resume", "cancel"])?;
+    check_method(method, &["resume", "cancel"])?;
     if !(1..=BATCH_RUNS_MAX).contains(&keys.len()) {
         return Err(Problem::new(Code::BadRequest, format!("`keys` must have 1 to {BATCH_RUNS_MAX} keys")));
     }
@@ -88,15 +87,12 @@ pub async fn change_many(
     Ok(summary)
 }
 
-fn check_method(server: &NodeServer, method: &str, allowed: &[&str]) -> Result<(), Problem> {
+fn check_method(method: &str, allowed: &[&str]) -> Result<(), Problem> {
     if !allowed.contains(&method) {
         return Err(Problem::new(
             Code::BadRequest,
             format!("`method` must be one of {}", allowed.join(", ")),
         ));
-    }
-    if server.cluster.view().format_level < features::ADMIN_CALLS {
-        return Err(Problem::new(Code::Refused, "this requires format level 11: upgrade all nodes"));
     }
     Ok(())
 }

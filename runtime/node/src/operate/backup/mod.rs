@@ -10,13 +10,11 @@
 
 pub mod database_export;
 pub mod restore;
-pub mod restore_by_shard;
 pub(crate) mod restored_rows;
 
 use std::time::Duration;
 
 use bytes::Bytes;
-use shardloom_control::features;
 use shardloom_objects::feed::is_feed_row;
 use shardloom_objects::history::is_history_row;
 use shardloom_protocol::peer::rpc::{self, Rpc};
@@ -191,10 +189,8 @@ async fn etag_of(server: &NodeServer, owner: NodeId, first: &ShardPart) -> Optio
     let view = server.cluster.view();
     let tag = if owner == view.this_node {
         server.content_tags.get(shard, tail)
-    } else if view.format_level >= features::BACKUP_COMMITS {
-        send_to_owner(server, owner, rpc::ContentTag { shard, tail }).await.ok()?
     } else {
-        None
+        send_to_owner(server, owner, rpc::ContentTag { shard, tail }).await.ok()?
     };
     Some(format!("\"{}-{}-{:016x}\"", tail.stamp.0, tail.position.0, tag?))
 }

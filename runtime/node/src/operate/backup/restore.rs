@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use shardloom_api::restore::Begin;
 use shardloom_control::operations::{AdminStep, FirstStep};
-use shardloom_control::{ControlCommand, Restore, RestoreChange, features};
+use shardloom_control::{ControlCommand, Restore, RestoreChange};
 use shardloom_protocol::batch::WORKLOAD_BYTES_MAX;
 use shardloom_protocol::peer::{RestoreRows, TransferError, rpc};
 use shardloom_protocol::saved::SavedWorkloadState;
@@ -18,15 +18,12 @@ use tokio::time::Instant;
 use super::INTERNAL_PREFIX;
 use super::restored_rows::{RestoreWriter, to_batches};
 use crate::access::AuthorizedAction;
-use crate::cluster::builds;
 use crate::operate::state::deletion;
 use crate::operate::{backup, deploy, operations};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// The timeout for reaching [`features::RESTORE`]. A new cluster reaches that level within seconds.
-const LEVEL_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long an owner waits to apply the control log entry that started the restore.
 const APPLIED_TIMEOUT: Duration = Duration::from_secs(5);
 
@@ -40,19 +37,8 @@ pub async fn begin(
     let Begin { backup, only, undeployed_after, invocation, operation } = request;
     let names: BTreeMap<String, SavedWorkloadState> =
         only.into_iter().map(|(name, saved)| (name, saved.0)).collect();
-    if names.is_empty() {
-        server
-            .cluster
-            .view_when(|view| view.format_level >= features::RESTORE, Instant::now() + LEVEL_TIMEOUT)
-            .await;
-    } else {
-        let is_reached = builds::wait_for_level(&server.cluster, features::PARTIAL).await;
-        is_reached.map_err(|message| {
-            Problem::new(Code::Refused, format!("cannot restore individual workloads: {message}"))
-        })?;
-        for (name, saved) in &names {
-            validate_name(server, name, saved).await?;
-        }
+    for (name, saved) in &names {
+        validate_name(server, name, saved).await?;
     }
     let command = if let Some(operation) = operation {
         AdminStep::RestoreConverted { operation, backup, names }.into()

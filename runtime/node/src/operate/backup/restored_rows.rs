@@ -8,8 +8,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use shardloom_cluster::shards::serving::CallPermit;
-use shardloom_control::FormatLevel;
-use shardloom_objects::rows;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::peer::TransferError;
 use shardloom_protocol::shard_file::decode_rows;
@@ -47,7 +45,6 @@ impl<'a> RestoreWriter<'a> {
         check: impl Fn(&View) -> Result<(), String>,
     ) -> Result<(), TransferError> {
         for batch in batches {
-            check_format_level(&batch, self.server.cluster.view().format_level)?;
             loop {
                 // The order matters: see the module doc.
                 let last = self.state.last_write_position();
@@ -77,19 +74,6 @@ impl<'a> RestoreWriter<'a> {
         self.state.await_commit(last).await?;
         if self.permit.may_reply() { Ok(()) } else { Err(TransferError::NotServed) }
     }
-}
-
-/// Rejects rows that need a higher format level than all members support.
-fn check_format_level(batch: &WriteBatch, formats: FormatLevel) -> Result<(), TransferError> {
-    let levels = batch.changes.iter().filter_map(|change| rows::level(&change.key));
-    let Some(required_level) = levels.max().filter(|required_level| *required_level > formats.0) else {
-        return Ok(());
-    };
-    Err(TransferError::Refused(format!(
-        "the state of {} requires format level {required_level}, but this cluster is at level {}: upgrade all nodes \
-         and run the restore again",
-        batch.workload, formats.0
-    )))
 }
 
 /// Splits encoded rows into size-limited batches of one workload each. Fails on malformed rows and on rows of
@@ -146,17 +130,5 @@ mod tests {
     fn rejects_internal_and_malformed_rows() {
         assert!(to_batches(rows(&[(b"\x08.restoremark", 33)])).is_err());
         assert!(to_batches(rows(&[(b"\x09short", 1)])).is_err());
-    }
-
-    #[test]
-    fn value_parts_require_level_7() {
-        let batch = &to_batches(rows(&[(b"\x01w\0photo", 0), (b"\x01w\x0f\x03\0photo", 20)])).unwrap()[0];
-        assert_eq!([6, 7].map(|level| check_format_level(batch, FormatLevel(level)).is_ok()), [false, true]);
-    }
-
-    #[test]
-    fn expiry_row_requires_level_9() {
-        let batch = &to_batches(rows(&[(b"\x01w\x0f\x05ada", 20)])).unwrap()[0];
-        assert_eq!([8, 9].map(|level| check_format_level(batch, FormatLevel(level)).is_ok()), [false, true]);
     }
 }

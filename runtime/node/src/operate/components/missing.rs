@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use shardloom_control::features;
 use shardloom_protocol::peer::{MissingComponents, rpc};
 use shardloom_transport::TrafficClass;
 
@@ -49,9 +48,9 @@ pub(crate) fn local_report(server: &NodeServer, view: &View) -> MissingComponent
     report
 }
 
-/// Returns the reports of all live nodes, or only this node's below format level 10.
+/// Returns the reports of all live nodes.
 pub(crate) async fn collect(server: &NodeServer, view: &View) -> NodeReplies<MissingComponents> {
-    let nodes = view.live_nodes_supporting(features::MISSING_COMPONENTS);
+    let nodes = view.live_nodes().collect();
     let local = || async { local_report(server, view) };
     server.cluster.fan_out(nodes, TrafficClass::Control, rpc::MissingComponents, REPLY_TIMEOUT, local).await
 }

@@ -12,9 +12,6 @@ use super::required::{ComponentUsage, RequiredComponent, required_components};
 use crate::guests::load_results::LoadStatus;
 use crate::server::NodeServer;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::node::chores";
-
 /// Initial backoff before a component that failed to load is retried. Doubles after each failure.
 const RETRY_MIN: Duration = Duration::from_secs(1);
 /// Maximum backoff between those retries, unless an attempt takes longer.
@@ -82,7 +79,7 @@ async fn load(server: &NodeServer, entry: &RequiredComponent, failures: u32) -> 
     let error = server.guests.prepare(&entry.component, entry.role).await.err()?;
     let delay = retry_delay(failures, started.elapsed());
     let retry_in_s = delay.as_secs();
-    tracing::warn!(target: LOG_TARGET, %error, retry_in_s, "a deployed component is not ready on this node yet");
+    tracing::warn!(%error, retry_in_s, "a deployed component is not ready on this node yet");
     Some(Backoff { failures: failures.saturating_add(1), retry_at: Instant::now() + delay })
 }
 

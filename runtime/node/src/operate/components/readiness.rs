@@ -7,14 +7,11 @@
 use std::time::Duration;
 
 use shardloom_api::nodes::NodeRole;
-use shardloom_cluster::control_log::builds::MemberBuild;
-use shardloom_control::features;
 use shardloom_protocol::peer::{MissingComponents, rpc};
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::missing;
-use crate::cluster::builds::collect_builds;
 use crate::server::NodeServer;
 use crate::server::component_readiness::ComponentReadiness;
 use crate::view::View;
@@ -68,14 +65,6 @@ async fn compare(
     own: &MissingComponents,
     previous: ComponentReadiness,
 ) -> ComponentReadiness {
-    if view.format_level < features::MISSING_COMPONENTS {
-        // In a rolling upgrade, the nodes that still run the old build are assumed to run every workload.
-        let is_old = |build: &MemberBuild| {
-            matches!(build, MemberBuild::Reported(_)) && !build.supports(features::MISSING_COMPONENTS)
-        };
-        let has_old_node = collect_builds(&server.cluster, view).await.values().any(is_old);
-        return if has_old_node { ComponentReadiness::Behind } else { ComponentReadiness::Unranked };
-    }
     let replies = missing::collect(server, view).await;
     let others = replies.into_iter().filter(|(node, _)| *node != view.this_node);
     rank(own, &others.map(|(_, reply)| reply.ok()).collect::<Vec<_>>(), previous)

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_control::operations::{ChangeVersion, SetMovable};
-use shardloom_control::{ControlCommand, ReplaceFunction, TokenRole, VersionChange, features};
+use shardloom_control::{ControlCommand, ReplaceFunction, TokenRole, VersionChange};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::placement::{ComparisonRequest, MovedKey};
 use shardloom_protocol::workload::WorkloadSpec;
@@ -45,7 +45,7 @@ pub async fn write(
     change: ControlCommand,
 ) -> Result<CommitReceipt, Problem> {
     let view = server.cluster.view();
-    if view.format_level < features::FUNCTION_LOCKS || !usage::is_comparable(&view, name, spec) {
+    if !usage::is_comparable(&view, name, spec) {
         return write_if_stateless(server, authorization, name, spec, change).await;
     }
     // Without state, earlier versions keep their function, so that a rollback can undo a bad first choice.

@@ -1,11 +1,9 @@
 //! The checks of a deploy that concern gateways.
 
-use shardloom_control::features;
 use shardloom_host::site::Site;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::workload::WorkloadSpec;
 
-use crate::cluster::builds;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
@@ -18,12 +16,6 @@ pub(super) async fn check(
 ) -> Result<Option<String>, Problem> {
     if spec.http.is_none() {
         return Ok(None);
-    }
-    if spec.is_gateway() {
-        let is_reached = builds::wait_for_level(&server.cluster, features::GATEWAYS).await;
-        is_reached.map_err(|error| {
-            Problem::new(Code::Refused, format!("cannot deploy the gateway {name}: {error}"))
-        })?;
     }
     let bad_request = |detail: String| Problem::new(Code::BadRequest, detail);
     let component =

@@ -4,7 +4,6 @@
 use std::time::Duration;
 
 use shardloom_api::sql::SqlRequest;
-use shardloom_control::features;
 use shardloom_host::declared_migrations;
 use shardloom_host::sql::{READ_HISTORY, first_conflict, migration_hashes};
 use shardloom_protocol::migrations::MigrationScript;
@@ -33,9 +32,7 @@ pub(super) async fn check(
     current: &Workload,
     spec: &WorkloadSpec,
 ) -> Result<Option<String>, Problem> {
-    let can_sample = current.spec.state_scope == StateScope::Object
-        && server.cluster.view().format_level >= features::SQL_COMMANDS;
-    if spec.component == current.spec.component || !can_sample {
+    if spec.component == current.spec.component || current.spec.state_scope != StateScope::Object {
         return Ok(None);
     }
     let Some(next) = declared(server, spec).await else { return Ok(None) };

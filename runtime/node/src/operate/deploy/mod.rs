@@ -18,15 +18,11 @@ use std::time::Duration;
 use futures::future::join_all;
 use shardloom_api::workloads::Difference;
 use shardloom_control::operations::{ChangeVersion, Note};
-use shardloom_control::{
-    ControlCommand, ControlOutcome, FormatLevel, Labels, RestoreError, VersionChange, check_canary, features,
-};
+use shardloom_control::{ControlCommand, ControlOutcome, Labels, RestoreError, VersionChange, check_canary};
 use shardloom_host::{
-    AdmittedComponent, DeclaredSettings, World, imports_calendar, imports_erasure, imports_expiry,
-    imports_feed, imports_messages, imports_queries, imports_timers, level_10_import, level_11_import,
-    missing_imports, outgoing_http,
+    AdmittedComponent, DeclaredSettings, World, imports_messages, imports_queries, missing_imports,
+    outgoing_http,
 };
-use shardloom_objects::rows::{ERASED_SINCE, LIVE_SINCE};
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
 use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, TIMEOUT_MAX, WorkloadSpec};
@@ -40,7 +36,6 @@ use self::differences::differences;
 use super::state::usage;
 use crate::access::AuthorizedAction;
 use crate::admission;
-use crate::cluster::builds;
 use crate::cluster::peers::RpcError;
 use crate::guests::{self, GuestError};
 use crate::problem::{Code, Problem};
@@ -393,48 +388,6 @@ async fn check_compatibility(
     }
     check_hosts(server, name, spec)?;
     let mut notes = Vec::from_iter(gateway::check(server, name, spec).await?);
-    if imports_timers(&imports) || imports_calendar(&imports) {
-        let level = if imports_calendar(&imports) { features::CALENDAR } else { features::TIMERS };
-        let is_reached = builds::wait_for_level(&server.cluster, level).await;
-        is_reached.map_err(|message| {
-            Problem::new(Code::Refused, format!("cannot deploy {name}, which sets timers: {message}"))
-        })?;
-    }
-    if imports_erasure(&imports) {
-        let is_reached = builds::wait_for_level(&server.cluster, FormatLevel(ERASED_SINCE)).await;
-        is_reached.map_err(|message| {
-            Problem::new(Code::Refused, format!("cannot deploy {name}, which erases objects: {message}"))
-        })?;
-    }
-    if imports_queries(&imports) || imports_feed(&imports) {
-        let is_reached = builds::wait_for_level(&server.cluster, FormatLevel(LIVE_SINCE)).await;
-        is_reached.map_err(|message| {
-            Problem::new(
-                Code::Refused,
-                format!("cannot deploy {name}, which uses queries or events: {message}"),
-            )
-        })?;
-    }
-    if imports_messages(&imports) || imports_expiry(&imports) {
-        let is_reached = builds::wait_for_level(&server.cluster, features::MESSAGES).await;
-        let message = |message| format!("{name} uses messages or TTLs: {message}");
-        is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
-    }
-    if let Some(interface) = level_11_import(&imports) {
-        let is_reached = builds::wait_for_level(&server.cluster, features::FRAME_AND_TEXT_IMPORTS).await;
-        is_reached.map_err(|error| {
-            Problem::new(Code::Refused, format!("cannot deploy {name}, which uses `{interface}`: {error}"))
-        })?;
-    }
-    if server.cluster.view().format_level < features::WAITING_HANDLERS {
-        let is_async = server.guests.handler(&spec.component).await.is_ok_and(|handler| handler.is_async());
-        let interface = level_10_import(world, &imports).map(String::as_str);
-        if let Some(interface) = interface.or(is_async.then_some("async-handler")) {
-            let is_reached = builds::wait_for_level(&server.cluster, features::WAITING_HANDLERS).await;
-            let message = |message| format!("cannot deploy {name}, which uses `{interface}`: {message}");
-            is_reached.map_err(|error| Problem::new(Code::Refused, message(error)))?;
-        }
-    }
     if spec.limits.object_bytes.is_some() && spec.state_scope == StateScope::Shard {
         return bad_request(format!("{name}: the limit object_bytes requires --state-scope object"));
     }

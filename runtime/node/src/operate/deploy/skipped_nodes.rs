@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use shardloom_api::nodes::NodeState;
-use shardloom_control::features;
 use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
@@ -23,7 +22,7 @@ const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
 pub(super) async fn await_returning(server: &NodeServer) -> Arc<View> {
     let view = server.cluster.view();
     let unreachable = Vec::from_iter(admitted(&view).filter(|node| !view.is_live(*node)));
-    if unreachable.is_empty() || view.format_level < features::MISSING_COMPONENTS {
+    if unreachable.is_empty() {
         return view;
     }
     let local = || async { Default::default() };

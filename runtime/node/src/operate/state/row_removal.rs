@@ -1,23 +1,14 @@
 //! Removes the rows of deleted state. Each shard's owner does this with ordinary batches, so the rows
-//! disappear from all replicas.
-//!
-//! From format level 3, [`deletion`](super::deletion) selects the rows. Below that level, a workload name has
-//! a single permanent namespace, and this module removes the state of undeployed workloads. It never removes
-//! the state of a deployed workload: the owner records the end of the log, then checks that the workload is
-//! not deployed, and writes only if the log has not grown since. A call runs only on a node that knows its
-//! workload, so no acknowledged write is removed.
+//! disappear from all replicas. [`deletion`](super::deletion) selects the rows.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_protocol::batch::{Change, WriteBatch};
 use shardloom_protocol::call::Executed;
-use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::ShardId;
-use shardloom_transport::TrafficClass;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::timeout;
 
-use super::usage::{StateUsage, collect_usage, format_shards, local_sizes};
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -38,62 +29,6 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// because clients would retry and could delete a workload that was deployed in the meantime.
 pub(super) fn incomplete(detail: String) -> Problem {
     Problem::new(Code::NotConfirmed, detail).executed(Executed::Unknown)
-}
-
-/// Removes all state of an undeployed workload, and returns the number of rows removed. After an error, some
-/// rows may have been removed, and it is safe to retry.
-pub async fn erase(server: &NodeServer, name: &str) -> Result<u64, Problem> {
-    let deadline = Instant::now() + ERASE_TIMEOUT;
-    let mut rows = 0;
-    loop {
-        let view = server.cluster.view();
-        let StateUsage { with_state, unknown, .. } = collect_usage(server, &view, name).await;
-        if with_state.is_empty() && unknown.is_empty() {
-            return Ok(rows);
-        }
-        if Instant::now() >= deadline {
-            let remaining_shards: Vec<ShardId> = with_state.into_iter().chain(unknown).collect();
-            let detail = format!(
-                "{name} may still have state on {}: try again when `shardloom status` shows that all shards \
-                 are served",
-                format_shards(&remaining_shards)
-            );
-            return Err(incomplete(detail));
-        }
-        if with_state.is_empty() {
-            // State on shards that could not be checked is removed by their next owner.
-            sleep(RETRY_DELAY).await;
-            continue;
-        }
-        let (nodes, request) = (view.live_nodes().collect(), rpc::EraseState(name.to_owned()));
-        let (time_left, local) =
-            (deadline.saturating_duration_since(Instant::now()), || erase_local(server, name));
-        for (node, reply) in
-            server.cluster.fan_out(nodes, TrafficClass::Bulk, request, time_left, local).await
-        {
-            let count = reply.unwrap_or_else(|error| Err(format!("node {node}: {error}")));
-            rows += count.map_err(|reason| {
-                let detail = format!("the state of {name} was not completely deleted: {reason}; try again");
-                incomplete(detail)
-            })?;
-        }
-    }
-}
-
-/// Removes a workload's state from the shards that this node serves, and returns the number of rows removed.
-/// After an error, some rows may have been removed.
-pub async fn erase_local(server: &NodeServer, name: &str) -> Result<u64, String> {
-    let check = |view: &View| match view.workloads.contains_key(name) {
-        true => Err(format!("{name} was redeployed during the deletion, so its remaining state was kept")),
-        false => Ok(()),
-    };
-    let mut rows = 0;
-    for (shard, bytes) in local_sizes(server, name).await {
-        if bytes > 0 {
-            rows += erase_shard(server, shard, name, check).await?.rows;
-        }
-    }
-    Ok(rows)
 }
 
 /// Result of removing a namespace's rows from one shard.

@@ -5,7 +5,7 @@ use shardloom_objects::rows::HISTORY_HEADS;
 use std::time::Duration;
 
 use shardloom_control::operations::SetMovable;
-use shardloom_control::{ControlCommand, MoveKeys, features};
+use shardloom_control::{ControlCommand, MoveKeys};
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::peer::rpc;
 use shardloom_protocol::placement::KeyPlacement;
@@ -15,15 +15,11 @@ use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
 use crate::access::{ClusterAction, Identity, check_access};
-use crate::cluster::builds;
 use crate::cluster::coverage::{ShardCoverage, query_live_nodes};
 use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::{View, Workload};
-
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::operate::state::survey";
 
 /// Timeout for an owner to report its state sizes.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,9 +42,7 @@ pub struct StateUsage {
 ///
 /// Fails with `refused` if it would, and with `not-confirmed` if some shards cannot be checked now.
 pub async fn check_placement(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
-    if is_comparable(&server.cluster.view(), name, spec)
-        && builds::wait_for_level(&server.cluster, features::FUNCTION_LOCKS).await.is_ok()
-    {
+    if is_comparable(&server.cluster.view(), name, spec) {
         return Ok(());
     }
     check_no_state(server, name, spec, 0).await
@@ -70,10 +64,6 @@ pub async fn guard_placement_change(
 ) -> Result<ControlCommand, Problem> {
     let view = server.cluster.view();
     if placement_change(&view, name, spec).is_none() {
-        return Ok(change);
-    }
-    if view.format_level < features::MOVE_KEYS {
-        check_no_state(server, name, spec, 0).await?;
         return Ok(change);
     }
     let movable = ControlCommand::SetMovable(SetMovable { name: name.to_owned(), movable: true });
@@ -250,7 +240,7 @@ async fn fetch_sizes(
         return local_sizes(server, name).await;
     }
     request_sizes(server, node, name, since_index).await.unwrap_or_else(|error| {
-        tracing::warn!(target: LOG_TARGET, %node, %error, "failed to get workload state usage from node");
+        tracing::warn!(%node, %error, "failed to get workload state usage from node");
         Vec::new()
     })
 }

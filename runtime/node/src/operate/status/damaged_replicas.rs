@@ -5,7 +5,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::future::ready;
 use std::time::Duration;
 
-use shardloom_control::features;
 use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_transport::TrafficClass;
@@ -22,9 +21,9 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct DamagedReplicas(BTreeMap<ShardId, BTreeSet<NodeId>>);
 
 impl DamagedReplicas {
-    /// Queries all live nodes, or only this one if some of them are too old to reply.
+    /// Queries all live nodes.
     pub async fn collect(server: &NodeServer, view: &View) -> DamagedReplicas {
-        let nodes = view.live_nodes_supporting(features::DAMAGED_SHARDS);
+        let nodes = view.live_nodes().collect();
         let local = || ready(server.cluster.damaged_shards());
         let replies = server
             .cluster

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use shardloom_api::moves::MoveProgress;
-use shardloom_control::features;
 use shardloom_protocol::peer::rpc;
 use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
@@ -19,11 +18,9 @@ pub async fn fetch(server: &NodeServer, view: &View) -> Option<MoveProgress> {
     let leader = view.leader.filter(|_| view.moves.in_flight > 0 || view.moves.waiting > 0)?;
     let progress = if leader == view.this_node {
         server.cluster.total_progress()?
-    } else if view.format_level >= features::MOVE_PROGRESS {
+    } else {
         let deadline = Instant::now() + REPLY_TIMEOUT;
         server.cluster.rpc(leader, TrafficClass::Control, rpc::MoveProgress, deadline).await.ok()??
-    } else {
-        return None;
     };
     Some(MoveProgress {
         bytes_copied: progress.bytes_copied,

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use shardloom_control::features;
 use shardloom_protocol::peer::{FullestShard, rpc};
 use shardloom_transport::TrafficClass;
 
@@ -46,8 +45,7 @@ pub fn local_fullest(server: &NodeServer) -> Vec<FullestShard> {
 
 /// Collects state limit warnings from all live nodes.
 pub async fn collect_warnings(server: &NodeServer, view: &View) -> Vec<String> {
-    let (nodes, local) =
-        (view.live_nodes_supporting(features::FULLEST_SHARDS), || async { local_fullest(server) });
+    let (nodes, local) = (view.live_nodes().collect(), || async { local_fullest(server) });
     let replies =
         server.cluster.fan_out(nodes, TrafficClass::Control, rpc::FullestShards, REPLY_TIMEOUT, local).await;
     let replies = skip_failures(replies, "failed to get state usage from node");

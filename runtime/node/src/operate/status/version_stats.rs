@@ -10,9 +10,6 @@ use shardloom_transport::TrafficClass;
 use crate::server::NodeServer;
 use crate::view::{View, Workload};
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::operate::status::version_survey";
-
 /// Timeout for a node's reply. A node that does not reply in time is reported as missing.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
@@ -34,7 +31,7 @@ pub async fn collect(server: &NodeServer, view: &View, workload: &Workload) -> V
         server.cluster.fan_out(nodes, TrafficClass::Control, request, REPLY_TIMEOUT, local).await
     {
         let counts = reply.unwrap_or_else(|error| {
-            tracing::debug!(target: LOG_TARGET, %node, %error, "failed to get per-version call counts from node");
+            tracing::debug!(%node, %error, "failed to get per-version call counts from node");
             stats.missing.push(node);
             Vec::new()
         });

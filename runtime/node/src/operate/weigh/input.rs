@@ -12,9 +12,6 @@ use crate::cluster::peers::NodeReplies;
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::operate::weigh";
-
 /// Timeout for a node to report its loads. The shards of a node that does not reply keep their weights.
 const REPLY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The number of workload reports in a weigher's input, which the shards share equally. It limits the memory
@@ -73,9 +70,8 @@ fn merge<T>(view: &View, replies: NodeReplies<Vec<T>>, convert: impl Fn(T) -> Sh
     let mut loads: Vec<ShardLoad> = view.map.shards().map(idle_load).collect();
     let mut reported_flags = vec![false; loads.len()];
     for (node, reply) in replies {
-        let reply = reply.inspect_err(
-            |error| tracing::warn!(target: LOG_TARGET, %node, %error, "failed to get shard loads from node"),
-        );
+        let reply =
+            reply.inspect_err(|error| tracing::warn!(%node, %error, "failed to get shard loads from node"));
         for load in reply.unwrap_or_default().into_iter().map(&convert) {
             let shard = ShardId(load.shard);
             // A lagging node may report a shard that it no longer owns.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use shardloom_api::weigher::BuiltInWeigher;
 use shardloom_control::operations::{ConfigureWeigher, SetWeigher, SetWeights, WeigherFailed};
-use shardloom_control::{ControlCommand, WeigherConfig, features};
+use shardloom_control::{ControlCommand, WeigherConfig};
 use shardloom_host as host;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::peer::rpc::{self, WeighError};
@@ -22,7 +22,6 @@ use tokio::time::Instant;
 
 use super::deploy;
 use crate::access::{AuthorizedAction, ClusterAction, Identity, check_access};
-use crate::cluster::builds;
 use crate::cluster::peers::RpcError;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -128,13 +127,7 @@ async fn check_weigher(
             server.guests.weigher(&component).await.map_err(|error| bad_request(error.to_string()))?.is_v2()
         }
     };
-    if is_v2 {
-        let is_reached = builds::wait_for_level(&server.cluster, features::LOAD_REPORTS).await;
-        return is_reached.map_err(|reason| {
-            Problem::new(Code::Refused, format!("cannot run a shard-weigher-v2: {reason}"))
-        });
-    }
-    if !config.is_empty() {
+    if !is_v2 && !config.is_empty() {
         return Err(bad_request(format!(
             "the weigher {choice} takes no config: only a component of the world shard-weigher-v2 does"
         )));

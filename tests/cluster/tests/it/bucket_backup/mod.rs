@@ -14,7 +14,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::s3::S3Server;
 use shardloom_harness::{ClusterOptions, bulk_rows, until};
 
-use crate::upgrades::wait_for_latest_format_level;
 use gate::Gate;
 
 const URL: &str = "s3://backups/a/b";
@@ -81,7 +80,6 @@ fn options(nodes: usize) -> Result<ClusterOptions> {
 fn with_bucket(nodes: usize, test: impl FnOnce(Operator<'_>) -> Result<()>) -> Result<()> {
     let Some(server) = S3Server::start_or_skip()? else { return Ok(()) };
     with_cluster(options(nodes), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         bulk_rows::deploy(cluster)?;
         bulk_rows::write(cluster, &GROUPS, 100, 0)?;
         test(Operator { cluster, server: &server })

@@ -12,7 +12,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::{ClusterOptions, tool};
 
 use crate::corruption::{put_all, wait_until_flushed};
-use crate::upgrades::wait_for_latest_format_level;
 
 const SECTOR_BYTES: u64 = 4096;
 const SHARDS: u32 = 4;
@@ -23,7 +22,6 @@ fn options(nodes: usize) -> Result<ClusterOptions> {
 
 fn with_flushed_state(nodes: usize, test: impl FnOnce(&mut Cluster) -> Result<()>) {
     with_cluster(options(nodes), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("kv", "kv", &["--state-scope=object"])?;
         cluster.call(0, "kv", "deleted", "put", b"old")?.ensure_ok()?;
         cluster.cli(&["undeploy", "kv", "--delete-state"])?;

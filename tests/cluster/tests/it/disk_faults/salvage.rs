@@ -10,7 +10,6 @@ use shardloom_harness::tool;
 
 use super::{SECTOR_BYTES, largest, middle_of_data, options, truncate, with_flushed_state, zero_sector};
 use crate::corruption::{KEYS, copy, flip, value};
-use crate::upgrades::wait_for_latest_format_level;
 
 /// Salvages a damaged copy of the node's directory, restores the result, and returns the report.
 fn salvage(cluster: &Cluster, damage: impl Fn(&Path) -> Result<()>) -> Result<Value> {
@@ -24,8 +23,6 @@ fn salvage(cluster: &Cluster, damage: impl Fn(&Path) -> Result<()>) -> Result<Va
     let report: Value = serde_json::from_str(&run(&backup)?)?;
     ensure!(run(&backup).is_err() && run(&format!("{data}/inside")).is_err());
     tool::run("diff", &["--recursive", &data, &reference])?;
-
-    wait_for_latest_format_level(&new)?;
     if report["shards"]["damaged"].is_array() {
         ensure!(new.cli(&["restore", &backup]).is_err());
     }

@@ -21,7 +21,6 @@ fn with_gateway(nodes: usize, settings: &[&str], test: impl FnOnce(&mut Cluster)
     with_cluster(
         ClusterOptions::new(nodes).map(|options| ClusterOptions { shards: 6, flags, ..options }),
         |cluster| {
-            cluster.wait_for_format_level()?;
             cluster.deploy("live", "live", &["--state-scope=object", "--callers=token"])?;
             deploy_gateway(cluster, &[])?;
             test(cluster)

@@ -20,7 +20,6 @@ use shardloom_harness::{ClusterOptions, artefacts, until};
 use super::model::{AdminCommand, CommandRun, Observation, WorkloadModel, WorkloadSnapshot};
 use super::running_operations;
 use super::stepped::{DEADLINE, SteppedCommand};
-use crate::upgrades::wait_for_latest_format_level;
 
 const SEEDS_IN_CI: u64 = 3;
 const KEYS: [&str; 6] = ["ada", "adam", "bob", "cy", "di", "ed"];
@@ -53,7 +52,6 @@ fn overlapping_operations_match_the_model() {
         |name, default| env::var(name).map_or(default, |text| text.parse().expect("the value is a number"));
     let (first, count) = (number("SHARDLOOM_SEED", 0), number("SHARDLOOM_RUNS", SEEDS_IN_CI));
     with_cluster(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 4, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("counter", "bystander", &[])?;
         let load = CounterLoad::new("bystander", vec![cluster.url(0, "")], 1, "load");
         let ((), report) = load.run_during(|| {

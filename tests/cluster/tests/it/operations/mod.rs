@@ -13,7 +13,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use self::stepped::{DEADLINE, SteppedCommand};
 use crate::backup::{back_up, check_cli_fails};
-use crate::upgrades::wait_for_latest_format_level;
 
 const RESTORE_ROWS: &str = "POST /v1/admin/restore/shards/";
 
@@ -25,7 +24,6 @@ fn running_operations(cluster: &Cluster) -> Result<Vec<AdminOperation>> {
 /// Runs a test on one node, where the key `ada` of `shop` has the value 5.
 fn with_shop(test: impl FnOnce(&mut Cluster) -> Result<()>) {
     with_cluster(ClusterOptions::new(1).map(|options| ClusterOptions { shards: 2, ..options }), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("scripted", "shop", &[])?;
         script(cluster, "set ada 5")?;
         test(cluster)

@@ -14,7 +14,6 @@ use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use crate::cli_feedback::at_terminal;
-use crate::upgrades::wait_for_latest_format_level;
 
 /// The text that must never reach the audit log.
 const SECRET: &str = "swordfish";
@@ -24,7 +23,6 @@ fn with_workload(nodes: usize, test: impl FnOnce(&mut Cluster) -> Result<()>) {
     with_cluster(
         ClusterOptions::new(nodes).map(|options| ClusterOptions { shards: 1, ..options }),
         |cluster| {
-            wait_for_latest_format_level(cluster)?;
             cluster.deploy("scripted", "w", &["--state-scope", "object"])?;
             test(cluster)
         },

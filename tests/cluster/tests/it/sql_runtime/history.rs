@@ -13,7 +13,6 @@ use super::{
     COUNT, TABLE, call, check_fails, check_past, check_rows, cli_json, deploy, insert_pages, options, run,
     write_file,
 };
-use crate::upgrades::wait_for_latest_format_level;
 
 const INSERT: &str = "INSERT INTO t(data) VALUES ('it''s \\ ' || char(13, 8238)), (x'00ff'), (0.1 + 0.2)";
 
@@ -152,7 +151,6 @@ fn points_are_whole_despite_failovers_moves_and_toggles() {
 #[test]
 fn rewind_keeps_messages_and_idempotency_records_and_restores_timers() {
     with_cluster(options(1), |cluster| {
-        wait_for_latest_format_level(cluster)?;
         cluster.deploy("timed", "w", &["--state-scope=object", "--history=1h"])?;
         let invoke = |method, body: &str| {
             Ok::<_, anyhow::Error>(

@@ -15,8 +15,6 @@ use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::{Reply, call_path};
 use shardloom_harness::sql::{DEPLOY_FLAGS, GUEST};
 
-use crate::upgrades::wait_for_latest_format_level;
-
 /// The timeout of a call that writes 16 MiB on a busy machine.
 const CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -30,7 +28,6 @@ fn options(nodes: usize) -> Result<ClusterOptions> {
 
 /// Deploys the guest as `w`. Its migrations are named `step-1` and up.
 fn deploy(cluster: &Cluster, migrations: &[&str], flags: &[&str]) -> Result<()> {
-    wait_for_latest_format_level(cluster)?;
     let flag = |(number, script)| format!("--config=migration.step-{number}={script}");
     let config: Vec<String> = (1..).zip(migrations).map(flag).collect();
     let config: Vec<&str> = config.iter().map(String::as_str).collect();

@@ -12,7 +12,6 @@ use super::{
     COUNT, TABLE, call, check_fails, check_past, check_rows, cli_json, deploy, insert_pages, options, run,
     write_file,
 };
-use crate::upgrades::wait_for_latest_format_level;
 
 const UNIQUE: &str = "CREATE UNIQUE INDEX by_data ON t(data)";
 
@@ -30,7 +29,6 @@ fn build(cluster: &Cluster, scripts: &[&str]) -> Result<String> {
 }
 
 fn release(cluster: &Cluster, scripts: &[&str]) -> Result<String> {
-    wait_for_latest_format_level(cluster)?;
     let config = Vec::from_iter(
         (1..).zip(scripts).map(|(number, script)| format!("--config=migration.step-{number}={script}")),
     );

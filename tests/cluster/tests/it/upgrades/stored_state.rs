@@ -54,7 +54,7 @@ fn survives_rolling_upgrade() {
         Ok(ClusterOptions { binary, shards: SHARDS, ..ClusterOptions::new(3)? })
     };
     with_cluster(options(), |cluster| {
-        wait_for_level(cluster, artefacts::released_binary_level())?;
+        wait_for_level(cluster, artefacts::RELEASED_LEVEL)?;
         deploy(cluster, "one")?;
         cluster.deploy("kv", "kv", &[])?;
         call_all(cluster, "put", value, |_| Vec::new())?;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use shardloom_api::components::UploadQuery;
-use shardloom_api::restore::{self, ROWS, RestoredShard, Step, Which};
+use shardloom_api::restore::{self, ROWS, RestoredShard, Which};
 use shardloom_api::secrets;
 use shardloom_backup::bucket::catalog;
 use shardloom_backup::bucket::download::{self, DownloadedBackup};
@@ -280,13 +280,13 @@ pub(crate) fn send_rows(
     shard: u32,
     rows: impl FnOnce(&mut RowSink<'_>) -> anyhow::Result<()>,
 ) -> anyhow::Result<()> {
-    let (shard_name, step) = (shard.to_string(), Step { restore: Some(restore), ..Step::default() });
+    let (shard_name, query) = (shard.to_string(), Which { restore });
     let send = |rows: &mut Vec<_>| {
         let body = encode_rows(&*rows)?;
         rows.clear();
         with_retry(&format!("shard {shard}"), || {
             let request =
-                OutgoingRequest::for_endpoint(&ROWS, &shard_name, &step).body(&body).deadline(LONG_TIMEOUT);
+                OutgoingRequest::for_endpoint(&ROWS, &shard_name, &query).body(&body).deadline(LONG_TIMEOUT);
             Ok(client.send_json::<RestoredShard>(
                 request.header("content-type", ROWS.request_content.media_type()),
             )?)

@@ -1,11 +1,11 @@
 //! Forwards calls with streamed bodies over a [`Tunnel`]: `forward_stream` is the sending side, and
-//! [`handle_stream`] is the owner's. In a cluster of older builds, the caller gets a redirect instead.
+//! [`handle_stream`] is the owner's.
 //!
 //! Each direction carries the usual call or reply message, followed by the body in chunks.
 //!
 //! ```text
 //! chunk    | length (u32, little-endian) | data     |  an empty chunk ends a complete body
-//! trailers | length with the top bit set | postcard |  before the end; since format level 9
+//! trailers | length with the top bit set | postcard |  before the end
 //! ```
 
 use std::io;
@@ -16,9 +16,8 @@ use bytes::Bytes;
 use futures::stream;
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
-use shardloom_control::{FormatLevel, features};
 use shardloom_host::{BodyError, BodyPart, BodyStreams, IncomingBody, fields};
-use shardloom_protocol::call::{Call, GuestReply, ReplySource};
+use shardloom_protocol::call::Call;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, RelayRequest};
 use shardloom_sharding::ids::NodeId;
 use shardloom_threads::run_on_call_threads;
@@ -30,17 +29,12 @@ use tokio_util::task::TaskTracker;
 
 use super::{ForwardAttempt, owner_changed};
 use crate::access::Identity;
-use crate::calls::outcome::{CallLocation, CallResponse};
-use crate::calls::request::{CallKind, CallRequest, StreamedBodies};
+use crate::calls::request::{CallKind, StreamedBodies};
 use crate::calls::router::relays::{Relays, wrap};
-use crate::calls::router::{CallRouter, RouteState, RouteStep, ShardOwner};
+use crate::calls::router::{CallRouter, RouteState, RouteStep};
 use crate::cluster::ClusterClient;
 use crate::cluster::peers::PeerRequestError;
-use crate::problem::{Code, Problem};
-use crate::view::{View, Workload};
-
-/// Log filters refer to this target, so it does not follow the module path.
-const LOG_TARGET: &str = "shardloom::calls::router::stream_in";
+use crate::view::Workload;
 
 /// The maximum chunk size. It must fit a call message with its headers, and a slightly larger reply message.
 const CHUNK_BYTES_MAX: u32 = 16 << 20;
@@ -51,9 +45,6 @@ const TRAILERS_FLAG: u32 = 1 << 31;
 /// The number of response chunks to buffer for the other node. A guest that gets further ahead blocks.
 const PARTS_MAX: usize = 2;
 
-/// A redirect that preserves the method and body.
-const STATUS_TEMPORARY_REDIRECT: u16 = 307;
-
 /// Forwards a call and returns once the response head arrives. A task in `tasks` continues to forward the
 /// response body.
 pub(super) async fn forward_stream(
@@ -63,7 +54,7 @@ pub(super) async fn forward_stream(
     bodies: &StreamedBodies,
     tasks: &TaskTracker,
 ) -> RouteStep {
-    let ForwardAttempt { cluster, relays, owner, format_level, .. } = *forward;
+    let ForwardAttempt { cluster, relays, owner, .. } = *forward;
     let call = match forward.encode(workload, route_state) {
         Ok(call) => call,
         Err(problem) => return RouteStep::Done(Err(problem)),
@@ -77,7 +68,7 @@ pub(super) async fn forward_stream(
     // Any later attempt finds the bodies consumed.
     let Some(streams) = bodies.take() else { return RouteStep::Retry };
     let (head, head_receiver) = oneshot::channel();
-    tasks.spawn(run_on_call_threads(copy_bodies(tunnel, call, format_level, streams, head)));
+    tasks.spawn(run_on_call_threads(copy_bodies(tunnel, call, streams, head)));
     let reply = async {
         match timeout_at(deadline, head_receiver).await {
             Ok(Ok(reply)) => Ok(reply),
@@ -108,9 +99,9 @@ async fn open_tunnel(
     call: Bytes,
     deadline: Instant,
 ) -> Result<(NodeId, Tunnel, Bytes), PeerRequestError> {
-    let ForwardAttempt { cluster, relays, path, format_level, .. } = *forward;
-    let needs_relay = path.needs_relay && format_level >= features::TUNNEL_RELAYS;
-    let (next, message) = match needs_relay.then(|| relays.pick_relay(cluster, path.to)).flatten() {
+    let ForwardAttempt { cluster, relays, path, .. } = *forward;
+
+    let (next, message) = match path.needs_relay.then(|| relays.pick_relay(cluster, path.to)).flatten() {
         None => (path.to, call),
         Some(relay) => (relay, wrap(path.to, TrafficClass::Requests, call, deadline)?),
     };
@@ -151,19 +142,13 @@ pub async fn relay_stream(relays: &Relays, cluster: &ClusterClient, relay: Relay
 }
 
 /// Copies both bodies of a call until the response ends or the caller disconnects.
-async fn copy_bodies(
-    tunnel: Tunnel,
-    call: Bytes,
-    format_level: FormatLevel,
-    streams: BodyStreams,
-    mut head: oneshot::Sender<Bytes>,
-) {
+async fn copy_bodies(tunnel: Tunnel, call: Bytes, streams: BodyStreams, mut head: oneshot::Sender<Bytes>) {
     let (mut reader, mut writer) = split(tunnel);
     let BodyStreams { body, parts, idle_max } = streams;
     let send_task = async {
         if write_chunk(&mut writer, &BodyPart::Data(call)).await.is_ok() {
             // If the end marker is missing, the owner reports a truncated body to the guest.
-            let _ = match send_request_body(body, format_level, &mut writer).await {
+            let _ = match send_request_body(body, &mut writer).await {
                 Ok(()) => writer.flush().await,
                 Err(_) => writer.shutdown().await,
             };
@@ -194,16 +179,13 @@ async fn copy_bodies(
 
 async fn send_request_body(
     mut body: IncomingBody,
-    format_level: FormatLevel,
+
     writer: &mut (impl AsyncWrite + Unpin),
 ) -> Result<(), String> {
     while let Some(frame) = body.frame().await {
         let part = match frame.map_err(|error| error.to_string())?.into_data() {
             Ok(data) => BodyPart::Data(data),
-            Err(frame) if format_level >= features::TRAILERS => {
-                BodyPart::Trailers(frame.trailers_ref().map(fields::from_http).unwrap_or_default())
-            }
-            Err(_) => continue,
+            Err(frame) => BodyPart::Trailers(frame.trailers_ref().map(fields::from_http).unwrap_or_default()),
         };
         write_chunk(writer, &part).await.map_err(|error| error.to_string())?;
     }
@@ -238,7 +220,7 @@ pub async fn handle_stream(
     let serve_task = async {
         let (parts, mut part_receiver) = mpsc::channel(PARTS_MAX);
         let streams = BodyStreams { body: receive_request_body(reader, idle_max), parts, idle_max };
-        let bodies = Arc::new(StreamedBodies::new(streams, String::new()));
+        let bodies = Arc::new(StreamedBodies::new(streams));
         let has_limit = call.limit.is_some();
         let reply = router.handle_forwarded(call, CallKind::Call, identity, Some(Arc::clone(&bodies))).await;
         let clock = has_limit.then(|| router.start_guard.now());
@@ -253,9 +235,6 @@ pub async fn handle_stream(
         while bodies.is_taken()
             && let Some(part) = part_receiver.recv().await
         {
-            if matches!(part, BodyPart::Trailers(_)) && router.formats() < features::TRAILERS {
-                continue;
-            }
             if write_chunk(&mut writer, &part).await.is_err() || part == BodyPart::End {
                 break;
             }
@@ -284,33 +263,6 @@ fn receive_request_body(reader: impl AsyncRead + Send + Unpin + 'static, idle_ma
         }
     });
     StreamBody::new(parts).boxed_unsync()
-}
-
-/// Redirects the caller to the shard's owner, which can read the body. Fails with `shard-unavailable` if the
-/// owner's address is unknown.
-pub(in crate::calls::router) fn redirect_to_owner(
-    view: &View,
-    owner: ShardOwner,
-    workload: &Workload,
-    call: &CallRequest,
-) -> Result<CallResponse, Problem> {
-    let ShardOwner { shard, node, epoch } = owner;
-    let address = view.members.get(&node).map(|member| &member.http).filter(|address| !address.is_empty());
-    let (Some(address), Some(bodies)) = (address, &call.streamed_bodies) else {
-        let message = format!("this node does not know the address of node {node}, which owns shard {shard}");
-        return Err(Problem::new(Code::ShardUnavailable, message).with_epoch(epoch));
-    };
-    let is_tls = call.request.http.as_ref().is_some_and(|target| target.tls);
-    let scheme = if is_tls { "https" } else { "http" };
-    let location = format!("{scheme}://{address}{}", bodies.path_and_query());
-    let reply = GuestReply {
-        status: STATUS_TEMPORARY_REDIRECT,
-        headers: vec![("location".to_owned(), location)],
-        body: Bytes::new(),
-    };
-    let call_location =
-        CallLocation { node, shard, epoch, version: workload.version, reply_source: ReplySource::Now };
-    Ok(CallResponse { location: call_location, result: Ok(reply) })
 }
 
 /// Writes one chunk.
@@ -360,7 +312,7 @@ pub async fn write_request(tunnel: &mut Tunnel, request: &PeerRequest) -> io::Re
 
 pub async fn read_request(tunnel: &mut Tunnel, idle_max: Duration) -> Option<PeerRequest> {
     let Ok(Ok(BodyPart::Data(bytes))) = timeout(idle_max, read_chunk(tunnel)).await else { return None };
-    let warn = |_: &_| tracing::warn!(target: LOG_TARGET, "peer opened a stream with an invalid request");
+    let warn = |_: &_| tracing::warn!("peer opened a stream with an invalid request");
     PeerRequest::decode(&bytes).inspect_err(warn).ok()
 }
 

@@ -22,7 +22,6 @@ use crate::ingress::auth::Authorized;
 use crate::ingress::calls::{CALL_PREFIX, CallTarget, DEFAULT_TYPE, respond};
 use crate::objects::inspect::object_scoped_workload;
 use crate::objects::live::all_objects;
-use crate::objects::live::queries::require_format_level;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -51,7 +50,6 @@ pub async fn handle_query(
         )
         .await);
     }
-    require_format_level(&server).await?;
     let stored_request = StoredRequest::new(server, target, parts.headers);
     let result = stored_request.call(CallKind::Query(Arc::new(QuerySource::Client)), None, None).await;
     let mut response =
@@ -73,7 +71,6 @@ pub async fn query_all(
     object_scoped_workload(&server, &name)?;
     let validation = queries::check("", &options.method, &body);
     validation.map_err(|message| Problem::new(Code::BadRequest, message.to_string()))?;
-    require_format_level(&server).await?;
     server
         .cluster
         .record_audit(

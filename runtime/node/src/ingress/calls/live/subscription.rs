@@ -15,7 +15,6 @@ use futures::stream::{self, Stream};
 use serde::Deserialize;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::calls::IDEMPOTENCY_HEADER;
-use shardloom_control::features;
 use shardloom_objects::feed::check_feed_key;
 use shardloom_objects::subscription::{ReadOutcome, Subscriber, Topics};
 use shardloom_protocol::call::Executed;
@@ -31,7 +30,6 @@ use crate::calls::outcome::{CallResponse, failure_problem};
 use crate::calls::request::CallKind;
 use crate::ingress::auth::bearer;
 use crate::ingress::calls::{CallTarget, execute};
-use crate::objects::live::queries::require_format_level;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::subscriber_limits::{MessageBudget, SubscriberPermit};
@@ -262,7 +260,6 @@ impl Subscription {
         let (server, reject) = (Arc::clone(&stored_request.server), |problem| Box::new(Err(problem)));
         let validation = check_feed_key(&stored_request.target.key);
         validation.map_err(|message| reject(Problem::new(Code::BadRequest, message.to_string())))?;
-        require_format_level(&server).await.map_err(reject)?;
         if is_unavailable(&server) {
             let message = "this node is not accepting subscribers: it is shutting down or disconnected";
             return Err(reject(Problem::new(Code::Overloaded, message)));
@@ -486,10 +483,6 @@ async fn run_query(
         return Err(Box::new(result));
     };
     let has_hooks = stored_request.is_socket && reply.selects_hooks();
-    if has_hooks && view.format_level < features::SOCKET_HOOKS {
-        let message = "socket hooks are not available until all nodes are upgraded";
-        return Err(Box::new(Err(Problem::new(Code::Refused, message))));
-    }
     let position = reply.header(CURSOR_HEADER).and_then(|position| position.parse().ok());
     let Some((topics, position)) = reply.feed_topics().map(Topics::parse).zip(position) else {
         let message = format!(

@@ -64,10 +64,9 @@ pub(crate) async fn execute(
     }
     let idle_max = Duration::from_millis(server.timings.body_idle_ms);
     let (parts, part_receiver) = mpsc::channel(CHUNKS_MAX);
-    let path_and_query = request.uri().path_and_query().map_or_else(String::new, ToString::to_string);
     let (head, body) = request.into_parts();
     let body = request_body(body, idle_max);
-    let bodies = Arc::new(StreamedBodies::new(BodyStreams { body, parts, idle_max }, path_and_query));
+    let bodies = Arc::new(StreamedBodies::new(BodyStreams { body, parts, idle_max }));
     let CallTarget { workload, key, key_from, method, http, kind, .. } = target;
     let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
     let request = GuestRequest { key, method, headers: guest_headers, body: Bytes::new(), http };
