@@ -1,4 +1,5 @@
-// The encoding `multipart/form-data` (RFC 7578).
+// The encoding `multipart/form-data` (RFC 7578). A library would add 25 KB to a bundle, and its search for boundaries is
+// slower in this engine than the native `indexOf`.
 
 import { concatenated } from "../chunks.js";
 import { encode } from "../utf8.js";

@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use axum::http::{HeaderMap, header};
+use cookie::Cookie;
 use shardloom_protocol::key_from::KeyFrom;
 
 use super::session;
@@ -137,15 +138,9 @@ fn form_decode(text: &str) -> Result<String, Problem> {
 fn cookies(headers: &HeaderMap, name: &str) -> Result<Vec<String>, Problem> {
     let mut values = Vec::new();
     for line in headers.get_all(header::COOKIE) {
-        for pair in utf8(line.as_bytes(), "cookie")?.split(';') {
-            if let Some((pair_name, value)) = pair.split_once('=')
-                && pair_name.trim() == name
-            {
-                let value = value.trim();
-                let unquoted_value = value.strip_prefix('"').and_then(|value| value.strip_suffix('"'));
-                values.push(unquoted_value.unwrap_or(value).to_owned());
-            }
-        }
+        let cookies = Cookie::split_parse(utf8(line.as_bytes(), "cookie")?).flatten();
+        let named = cookies.filter(|cookie| cookie.name() == name);
+        values.extend(named.map(|cookie| cookie.value_trimmed().to_owned()));
     }
     Ok(values)
 }
