@@ -22,7 +22,9 @@ const PASSWORD: &str = "correct horse";
 pub(crate) fn record_application(destination: &Path) -> Result<()> {
     let mut cluster = start_cluster(single_node()?)?;
     let (cli, project) = (cluster.command_line(), cluster.directory().join("site"));
-    cli.run(&["new", &project.to_string_lossy(), "--template=app"])?;
+    let status =
+        cli.command(&["new", "site", "--template=app"])?.current_dir(cluster.directory()).status()?;
+    ensure!(status.success(), "`shardloom new` failed: {status}");
     let status = Command::new("npm").arg("install").current_dir(&project).status()?;
     ensure!(status.success(), "npm install failed: {status}");
     cli.run(&["deploy", &project.to_string_lossy()])?;

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::tarball::{components_in, pack, unpack};
 
 /// The archive of a recording that holds a backup directory.
-pub const DIRECTORY_ARCHIVE: &str = "backup.tar.gz";
+const DIRECTORY_ARCHIVE: &str = "backup.tar.gz";
 /// The archive of a recording that holds a bucket's objects. Builds before format level 10 have none.
 pub const BUCKET_ARCHIVE: &str = "bucket.tar.gz";
 /// The key prefix of a recorded backup, which is also the top directory of its archive.

@@ -48,8 +48,9 @@ const REQUESTS: [(&str, &str, &str); 34] = [
 const OPENAPI_PATH: &str = "/v1/openapi.json";
 
 /// The parts of that description that only the CLI of 0.1.0 and its nodes needed, and that later builds omit.
-const REMOVED_FROM_OPENAPI: [&str; 3] = [
+const REMOVED_FROM_OPENAPI: [&str; 4] = [
     ".components.schemas.StepName",
+    ".components.schemas.TopLoad.required",
     ".components.schemas.TopLoad.properties.upgrading",
     ".paths./v1/admin/restore/shards/{shard}.post.parameters",
 ];

@@ -33,9 +33,7 @@ const ZONES: [&str; 2] = ["UTC", "Europe/Berlin"];
 pub(crate) fn record_features(destination: &Path) -> Result<()> {
     let mut cluster = start_cluster(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     let object_scope = ["--state-scope", "object"];
-    cluster.wait("format level 9", READY_TIMEOUT, |cluster| {
-        cluster.deploy("conformance-rust", "calendar", &["--state-scope", "object", "--host-only", "trap"])
-    })?;
+    cluster.deploy("conformance-rust", "calendar", &["--state-scope", "object", "--host-only", "trap"])?;
     cluster.deploy("kv", "large", &[])?;
     cluster.deploy("timed", "expiring", &object_scope)?;
     cluster.deploy("live", live::WORKLOAD, &object_scope)?;

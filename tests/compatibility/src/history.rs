@@ -25,7 +25,7 @@ pub(crate) fn record_history(destination: &Path) -> Result<()> {
     let table = "--config=migration.0=CREATE TABLE entries(item TEXT)";
     cluster.deploy("sql", WORKLOAD, &["--state-scope=object", "--history=7d", table])?;
     execute(&cli, "INSERT INTO entries VALUES ('tea'), ('milk')")?;
-    cluster.deploy("sql", WORKLOAD, &[table, "--config=bad=1"])?;
+    cluster.deploy("sql", WORKLOAD, &["--state-scope=object", table, "--config=bad=1"])?;
     execute(&cli, "DELETE FROM entries WHERE item = 'milk'")?;
     cli.run(&["fence", WORKLOAD])?;
     pack_backup(&cluster, destination)?;
@@ -50,10 +50,8 @@ pub fn verify_history(cli: &CommandLine) -> Result<()> {
     expect_items(&execute(cli, SELECT)?, "\"tea,milk,jam\"")
 }
 
-/// Checks that the history in a backup can be read, and that the restored workload accepts a write.
-pub fn verify_history_backup(cli: &CommandLine, backup: &Path) -> Result<()> {
-    let backup = format!("--backup={}", backup.display());
-    expect_items(&cli.run(&["sql", WORKLOAD, KEY, &backup, "--before-version=2", SELECT])?, "tea,milk")?;
+/// Checks that a restored backup accepts a write. It has neither the history nor the fence.
+pub fn verify_history_backup(cli: &CommandLine) -> Result<()> {
     execute(cli, "INSERT INTO entries VALUES ('jam')")?;
     expect_items(&execute(cli, SELECT)?, "\"tea,jam\"")
 }

@@ -43,7 +43,7 @@ use anyhow::Result;
 use shardloom_harness::artefacts;
 
 pub use application::{APPLICATION, verify_application};
-pub use backup::{BUCKET_ARCHIVE, DIRECTORY_ARCHIVE, restore_bucket, restore_directory};
+pub use backup::{BUCKET_ARCHIVE, restore_bucket, restore_directory};
 pub use components::{COMPONENTS, LANGUAGES, record_components, verify_components};
 pub use exchange::{Exchange, collect_exchanges, find_regressions};
 pub use features::{FEATURES, verify_features, verify_feed_resumes};

@@ -26,9 +26,7 @@ pub(crate) fn record_pending_work(destination: &Path) -> Result<()> {
     let mut cluster = start_cluster(ClusterOptions { shards: 16, ..ClusterOptions::new(NODES)? })?;
     // This limit leaves space for one message per shard, so the others wait at their senders.
     let tiny_state = [&OBJECT_SCOPE[..], &["--limit", "state_bytes=1"]].concat();
-    cluster.wait("the formats of messages", READY_TIMEOUT, |cluster| {
-        cluster.deploy("posted", "billing", &tiny_state)
-    })?;
+    cluster.deploy("posted", "billing", &tiny_state)?;
     cluster.deploy("posted", "shop", &[&OBJECT_SCOPE[..], &["--grant", "call:billing"]].concat())?;
     cluster.deploy("timed", "rooms", &OBJECT_SCOPE)?;
     ensure!(
@@ -94,7 +92,8 @@ pub fn verify_pending_work(cli: &CommandLine) -> Result<()> {
             let listing = run(&["messages", workload])?;
             ensure!(listing.trim() == "no messages", "{listing}");
         }
-        let (dead_letters, timers) = (run(&["messages", "shop", "--given-up"])?, run(&["timers", "rooms"])?);
+        let (dead_letters, timers) =
+            (run(&["messages", "shop", "--dead-letters"])?, run(&["timers", "rooms"])?);
         ensure!(dead_letters.matches("refusing").count() == 1, "{dead_letters}");
         ensure!(timers.matches(" far ").count() == KEYS, "{timers}");
         Ok(())

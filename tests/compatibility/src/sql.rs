@@ -23,25 +23,18 @@ const BY_HANDLER: &str = "by-handler";
 const BY_COMMAND: &str = "by-command";
 /// The file with the reply of each object to [`CONTENTS`].
 const CONTENTS_FILE: &str = "contents.json";
+/// The file with the scripts that the databases have applied. Those of 0.1.0 include forms that later
+/// releases accept only if they are applied already, such as other tools' down markers, which it ran and
+/// hashed.
+const MIGRATIONS_FILE: &str = "migrations.json";
 
-/// Recorded databases have applied these scripts, so they must not be edited.
-const MIGRATIONS: [&str; 13] = [
+/// The scripts for a new recording. Down sections and line ends must not change their hashes.
+const MIGRATIONS: [&str; 7] = [
     "CREATE TABLE users(name TEXT, role TEXT)",
-    // Release 0.1.0 did not recognise these down markers. It ran their sections, and hashed them too.
-    "-- Up Migration\nINSERT INTO users VALUES ('system', 'bot');\n\
-     -- Down Migration\nDELETE FROM users WHERE role = 'bot';\n",
-    "-- Up\nCREATE TABLE c(x);\n\n-- Down: remove the table\nDROP TABLE c;\n",
-    "-- UP --\nCREATE TABLE d(x);\n-- DOWN --\nDROP TABLE d;\n",
-    "-- !Ups\nCREATE TABLE e(x);\n-- !Downs\nDROP TABLE e;\n",
-    "CREATE TABLE f(x);\n-- //@UNDO\nDROP TABLE f;\n",
-    // It blanked the lines of these down sections before hashing.
+    "-- migrate:up\nINSERT INTO users VALUES ('system', 'bot');\n-- migrate:down\nDELETE FROM users;\n",
     "-- +goose Up\nCREATE TABLE g(x);\n-- +goose Down\nDROP TABLE g;\n",
-    "-- migrate:up\nCREATE TABLE h(x);\n-- migrate:down\nDROP TABLE h;\n-- migrate:up\nCREATE TABLE i(x);\n",
-    // It kept CR line ends, so the second script was a single comment.
     "CREATE TABLE a(x);\rCREATE TABLE b(x);\r",
-    "-- Add a table\rCREATE TABLE j(x);\r",
-    // Its TypeScript build read the `ü` of a Windows-1252 file as U+FFFD.
-    "CREATE TABLE cities(name TEXT);\r\nINSERT INTO cities VALUES ('M\u{fffd}nchen');\r\n",
+    "CREATE TABLE cities(name TEXT);\r\nINSERT INTO cities VALUES ('München');\r\n",
     "\u{feff}INSERT INTO cities\r\nVALUES ('Zürich');\r\n",
     "CREATE TABLE items(id INTEGER PRIMARY KEY, name TEXT UNIQUE, price REAL, image BLOB)",
 ];
@@ -73,7 +66,7 @@ pub(crate) fn record_sql(destination: &Path) -> Result<()> {
     deploy(&cli, &MIGRATIONS[..1])?;
     execute(&cli, BY_COMMAND, &["INSERT INTO users VALUES ('bob', 'admin')"])?;
     deploy(&cli, &MIGRATIONS)?;
-    migrate_from_files(&cli, BY_COMMAND)?;
+    migrate_from_files(&cli, BY_COMMAND, &MIGRATIONS)?;
     for object in [BY_HANDLER, BY_COMMAND] {
         execute(&cli, object, &INSERTS)?;
     }
@@ -81,6 +74,7 @@ pub(crate) fn record_sql(destination: &Path) -> Result<()> {
     // This write is still in the log when the backups are taken.
     execute(&cli, BY_HANDLER, &["INSERT INTO users VALUES ('ada', 'admin')"])?;
     fs::write(destination.join(CONTENTS_FILE), format!("{:#}\n", contents(&cli)?))?;
+    fs::write(destination.join(MIGRATIONS_FILE), format!("{:#}\n", json!(MIGRATIONS)))?;
     pack_backup(&cluster, destination)?;
     pack_bucket(&cluster, &server, destination)?;
     pack_nodes(&mut cluster, destination)
@@ -89,13 +83,14 @@ pub(crate) fn record_sql(destination: &Path) -> Result<()> {
 /// Checks that the databases are unchanged, still match their migrations, and accept a new one.
 pub fn verify_sql(cli: &CommandLine, recording: &Path) -> Result<()> {
     let expected: Value = serde_json::from_slice(&fs::read(recording.join(CONTENTS_FILE))?)?;
+    let scripts: Vec<String> = serde_json::from_slice(&fs::read(recording.join(MIGRATIONS_FILE))?)?;
+    let mut migrations = Vec::from_iter(scripts.iter().map(String::as_str));
     for object in [BY_HANDLER, BY_COMMAND] {
-        migrate_from_files(cli, object)?;
+        migrate_from_files(cli, object, &migrations)?;
     }
     let actual = contents(cli)?;
     ensure!(actual == expected, "the databases contain {actual}, not {expected}");
 
-    let mut migrations = MIGRATIONS.to_vec();
     migrations.push("ALTER TABLE items ADD COLUMN stock INTEGER DEFAULT 3");
     deploy(cli, &migrations)?;
     for object in [BY_HANDLER, BY_COMMAND] {
@@ -104,7 +99,7 @@ pub fn verify_sql(cli: &CommandLine, recording: &Path) -> Result<()> {
     }
 
     // A build that ignored the recorded hashes would pass the checks above.
-    let edited = MIGRATIONS[1].replace("system", "robot");
+    let edited = scripts[1].replace("system", "robot");
     migrations[1] = &edited;
     deploy(cli, &migrations)?;
     let result = execute(cli, BY_HANDLER, &["SELECT 1"]);
@@ -124,10 +119,10 @@ fn deploy(cli: &CommandLine, migrations: &[&str]) -> Result<()> {
     cli.run(&args).map(drop)
 }
 
-fn migrate_from_files(cli: &CommandLine, object: &str) -> Result<()> {
+fn migrate_from_files(cli: &CommandLine, object: &str, migrations: &[&str]) -> Result<()> {
     let directory = tempfile::tempdir()?;
     let mut command = cli.command(&["sql", WORKLOAD, object, "--migrate"])?;
-    for (number, script) in MIGRATIONS.iter().enumerate() {
+    for (number, script) in migrations.iter().enumerate() {
         // The path is relative, because the database stores it as the migration's name.
         let file = format!("{number:03}.sql");
         fs::write(directory.path().join(&file), script)?;

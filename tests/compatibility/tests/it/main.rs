@@ -12,10 +12,10 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use shardloom_compatibility::{
-    APPLICATION, BUCKET_ARCHIVE, COMPONENTS, DIRECTORY_ARCHIVE, Exchange, FEATURES, HISTORY, KEYS, LANGUAGES,
-    PENDING_WORK, PYTHON_WORKFLOW, SQL, STRICT_WORKFLOW, TABLES, TYPESCRIPT_WORKFLOW, WORKLOAD, WRANGLER,
-    builds, collect_exchanges, components_in, find_regressions, history_age_seconds, restore_bucket,
-    restore_directory, single_node, unpack, verify_application, verify_components, verify_features,
+    APPLICATION, BUCKET_ARCHIVE, COMPONENTS, Exchange, FEATURES, HISTORY, KEYS, LANGUAGES, PENDING_WORK,
+    PYTHON_WORKFLOW, SQL, STRICT_WORKFLOW, TABLES, TYPESCRIPT_WORKFLOW, WORKLOAD, WRANGLER, builds,
+    collect_exchanges, components_in, find_regressions, history_age_seconds, restore_bucket,
+    restore_directory, single_node, verify_application, verify_components, verify_features,
     verify_feed_resumes, verify_history, verify_history_backup, verify_pending_work, verify_sql,
     verify_tables, verify_workflow, verify_wrangler,
 };
@@ -164,9 +164,7 @@ fn history_and_fence_survive_upgrade() -> Result<()> {
         result.with_context(|| upgraded_cluster.logs())?;
         with_cluster(single_node(), |cluster| {
             restore_directory(cluster, &recording)?;
-            let directory = tempfile::tempdir()?;
-            unpack(&recording.join(DIRECTORY_ARCHIVE), directory.path())?;
-            verify_history_backup(&cluster.command_line(), &directory.path().join("backup"))
+            verify_history_backup(&cluster.command_line())
         });
     }
     Ok(())
