@@ -46,7 +46,7 @@ fn balances(cluster: &Cluster) -> Result<Vec<i64>> {
 fn wait_for_balances(cluster: &Cluster, expected: &[i64]) -> Result<()> {
     cluster.wait("all payments to arrive", WAIT_TIMEOUT, |cluster| {
         // Check the messages first, because a pending duplicate would still change a balance.
-        for kind in [&["messages", "w"][..], &["messages", "w", "--given-up"]] {
+        for kind in [&["messages", "w"][..], &["messages", "w", "--dead-letters"]] {
             let listing = cluster.cli(kind)?;
             ensure!(listing.trim() == "no messages", "{listing}");
         }

@@ -195,7 +195,7 @@ fn list_filters_and_pages_across_nodes() {
             (&[][..], "o0 o1 o2 o3 o4 o5 o6 o7 next null"),
             (&["--limit", "3"], "o0 o1 o2 next \"o2\""),
             (&["--limit", "3", "--after", "o4"], "o5 o6 o7 next null"),
-            (&["--status", "Canceled", "--limit", "2"], "o0 o3 next \"o3\""),
+            (&["--status", "Cancelled", "--limit", "2"], "o0 o3 next \"o3\""),
             (&["--status", "cancelled", "--after", "o3"], "o6 next null"),
             (&["--prefix", "o1"], "o1 next null"),
             (&["--version", "7"], " next null"),
