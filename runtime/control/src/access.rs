@@ -19,7 +19,8 @@ pub const ACCESS_NAME_BYTES_MAX: usize = 64;
 /// The name of the admin token that is created at bootstrap.
 pub const FOUNDER: &str = "founder";
 
-/// The permissions of a token. Roles are ordered, and each includes the permissions of all lower roles.
+/// The permissions of a token. Roles are ordered, and each includes the management permissions of all lower
+/// roles. [`TokenRole::may_call`] is independent of that order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum TokenRole {
     /// Can read everything except shard state and tokens, and cannot change anything.
@@ -30,6 +31,13 @@ pub enum TokenRole {
     Admin,
     /// Can only call workloads that require a token. This is the lowest role, although it was added last.
     Caller,
+}
+
+impl TokenRole {
+    /// Returns whether the role can call workloads. A call can read and change state, which a reader may not.
+    pub fn may_call(self) -> bool {
+        self != TokenRole::Reader
+    }
 }
 
 impl Ord for TokenRole {

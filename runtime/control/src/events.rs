@@ -324,6 +324,12 @@ impl EventRing {
         }
     }
 
+    /// Returns the index at which the cluster reached a format level, if that event is still retained.
+    pub fn raised_to(&self, level: FormatLevel) -> Option<u64> {
+        let is_raise = |event: &Event| matches!(event, Event::FormatsRaised { level: to } if *to >= level);
+        self.events.iter().find(|(_, event)| is_raise(event)).map(|(index, _)| *index)
+    }
+
     /// Returns up to `limit` events after `index`, oldest first.
     pub fn after(&self, index: u64, limit: usize) -> EventPage {
         let first = self.events.partition_point(|(event_index, _)| *event_index <= index);

@@ -307,10 +307,18 @@ pub fn check_access<T: Protected>(
         }
         (AccessPolicy::Open, Identity::Client(Credentials::Nothing)) => Principal::Anonymous,
         (AccessPolicy::Open, Identity::Client(credentials)) => {
-            holder(credentials).map_or(Principal::Anonymous, token_principal)
+            let caller = holder(credentials).ok().filter(|(_, token)| token.role.may_call());
+            caller.map_or(Principal::Anonymous, token_principal)
         }
         (AccessPolicy::Token(workload), Identity::Client(credentials)) => {
             let (name, token) = holder(credentials)?;
+            if !token.role.may_call() {
+                return Err(AccessError::InsufficientRole {
+                    name: name.to_owned(),
+                    role: token.role,
+                    needs: TokenRole::Caller,
+                });
+            }
             check_workload_scope(name, token, workload)?;
             token_principal((name, token))
         }

@@ -51,8 +51,8 @@ enum TokenAction {
         expires_in: Option<Lifetime>,
         /// Role of the API token: `caller`, `reader`, `deployer` or `admin`.
         ///
-        /// A `caller` can call workloads that require a token. A `reader` can also view the cluster. A
-        /// `deployer` can also upload components, deploy and undeploy workloads, and set the weigher. An
+        /// A `caller` can call workloads that require a token. A `reader` can view the cluster. A `deployer`
+        /// can do both, and can upload components, deploy and undeploy workloads, and set the weigher. An
         /// `admin` can do everything.
         #[arg(long, requires = "name")]
         role: Option<TokenRole>,
