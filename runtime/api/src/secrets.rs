@@ -29,6 +29,8 @@ pub struct Secret {
     /// The time at which the secret was set.
     #[serde(flatten)]
     pub since: Since,
+    /// Whether the secret has no value yet. The workload's calls fail until it is set or removed.
+    pub missing: bool,
 }
 
 /// A request to set and remove secrets.
@@ -40,12 +42,19 @@ pub struct SecretsChange {
     pub set: BTreeMap<String, String>,
     /// The names of the secrets to remove.
     pub remove: BTreeSet<String>,
+    /// The names of secrets that the workload needs. Each one that does not exist is added as missing.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub require: BTreeSet<String>,
 }
 
 /// Omits the values, so that they cannot end up in a log.
 impl fmt::Debug for SecretsChange {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SecretsChange").field("set", &self.set.keys()).field("remove", &self.remove).finish()
+        f.debug_struct("SecretsChange")
+            .field("set", &self.set.keys())
+            .field("remove", &self.remove)
+            .field("require", &self.require)
+            .finish()
     }
 }
 

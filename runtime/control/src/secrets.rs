@@ -26,6 +26,16 @@ pub struct SealedValue {
     pub bytes: Vec<u8>,
 }
 
+impl SealedValue {
+    /// Stands for a value that a restored workload had, and that no backup contains.
+    pub const MISSING: SealedValue = SealedValue { key: 0, bytes: Vec::new() };
+
+    /// A ciphertext is never empty, because it ends with a tag.
+    pub fn is_missing(&self) -> bool {
+        self.bytes.is_empty()
+    }
+}
+
 impl fmt::Debug for SealedValue {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Sealed({:016x})", self.key)
@@ -48,6 +58,18 @@ pub struct WorkloadSecrets {
     pub by_name: BTreeMap<String, Secret>,
 }
 
+impl WorkloadSecrets {
+    /// Returns the secrets that have a value.
+    pub fn present(&self) -> impl Iterator<Item = (&String, &Secret)> {
+        self.by_name.iter().filter(|(_, secret)| !secret.sealed.is_missing())
+    }
+
+    /// Returns the names of the secrets that must be set or removed before the workload runs.
+    pub fn missing(&self) -> impl Iterator<Item = &String> {
+        self.by_name.iter().filter(|(_, secret)| secret.sealed.is_missing()).map(|(name, _)| name)
+    }
+}
+
 /// All secrets, by workload. A workload can have secrets without being deployed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secrets {
@@ -60,13 +82,13 @@ impl Secrets {
         self.of.get(workload).cloned().unwrap_or_default()
     }
 
-    /// Returns the secrets of all workloads.
+    /// Returns the secrets of all workloads that have a value.
     pub fn all(&self) -> impl Iterator<Item = &Secret> {
-        self.of.values().flat_map(|secrets| secrets.by_name.values())
+        self.of.values().flat_map(|secrets| secrets.present().map(|(_, secret)| secret))
     }
 
-    /// Sets and removes secrets of a workload. Fails without changing anything if a secret to remove does not
-    /// exist, or if a limit would be exceeded.
+    /// Sets and removes secrets of a workload. [`SealedValue::MISSING`] replaces no existing value. Fails
+    /// without changing anything if a secret to remove does not exist, or if a limit would be exceeded.
     pub(crate) fn change(
         &mut self,
         workload: &str,
@@ -84,7 +106,11 @@ impl Secrets {
                 ));
             }
         }
-        by_name.extend(set.into_iter().map(|(name, sealed)| (name, Secret { sealed, since: index })));
+        for (name, sealed) in set {
+            if !sealed.is_missing() || !by_name.contains_key(&name) {
+                by_name.insert(name, Secret { sealed, since: index });
+            }
+        }
         if by_name.len() > SECRETS_MAX {
             return reject(format!(
                 "{workload} would have {} secrets; the limit is {SECRETS_MAX}",
@@ -134,6 +160,18 @@ mod tests {
         assert_eq!(secrets, before);
         secrets.change("w", 8, BTreeMap::new(), &BTreeSet::from(["a".to_owned()])).unwrap();
         assert_eq!(secrets, Secrets::default());
+    }
+
+    #[test]
+    fn missing_value_replaces_nothing_and_is_replaced() {
+        let mut secrets = Secrets::default();
+        let missing = |secrets: &Secrets| Vec::from_iter(secrets.for_workload("w").missing().cloned());
+        set(&mut secrets, "a", 10).unwrap();
+        let required = ["a", "b"].map(|name| (name.to_owned(), SealedValue::MISSING));
+        secrets.change("w", 8, required.into(), &BTreeSet::new()).unwrap();
+        assert_eq!(missing(&secrets), ["b"]);
+        set(&mut secrets, "b", 10).unwrap();
+        assert!(missing(&secrets).is_empty());
     }
 
     #[test]

@@ -61,6 +61,9 @@ pub enum OutgoingError {
     /// The hostname resolves to an address that guests may not contact.
     #[error("{0} resolves to an address that workloads are not allowed to reach")]
     Forbidden(String),
+    /// The request may have an effect that the workload could not record.
+    #[error("the workload is fenced, so it may send only GET and HEAD requests")]
+    Fenced,
     /// The request waited too long for others to finish.
     #[error("too many concurrent requests")]
     TooMany,
@@ -91,6 +94,8 @@ impl From<OutgoingError> for WasiError {
     fn from(error: OutgoingError) -> WasiError {
         match error {
             OutgoingError::NotGranted(_) => WasiError::HttpRequestDenied,
+            // The SDKs explain `HttpRequestDenied` as a missing grant.
+            OutgoingError::Fenced => WasiError::InternalError(Some(error.to_string())),
             OutgoingError::Forbidden(_) => WasiError::DestinationIpProhibited,
             OutgoingError::TooMany => WasiError::ConnectionLimitReached,
             OutgoingError::InvalidUrl => WasiError::HttpRequestUriInvalid,

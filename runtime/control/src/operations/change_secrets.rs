@@ -21,7 +21,7 @@ pub struct ChangeSecrets {
 
 impl Operation for ChangeSecrets {
     fn level(&self) -> FormatLevel {
-        FormatLevel(8)
+        if self.set.values().any(SealedValue::is_missing) { FormatLevel(12) } else { FormatLevel(8) }
     }
 
     fn apply(
@@ -40,8 +40,12 @@ impl Operation for ChangeSecrets {
                 format!("{what} {}", names.join(", "))
             })
         };
-        let parts =
-            [describe("set", self.set.keys().collect()), describe("remove", self.remove.iter().collect())];
+        let (required, set) = self.set.keys().partition(|name| self.set[*name].is_missing());
+        let parts = [
+            describe("set", set),
+            describe("require", required),
+            describe("remove", self.remove.iter().collect()),
+        ];
         let parts: Vec<String> = parts.into_iter().flatten().collect();
         plain_summary(format!("secrets of {}: {}", self.workload, parts.join("; ")))
     }

@@ -223,6 +223,12 @@ pub enum ShardWriteError {
     Restoring,
     #[error("an operator has made the workload read-only with `shardloom fence`: retry later")]
     Fenced,
+    /// Like `Fenced`, but a retry would send the call's request again.
+    #[error(
+        "an operator made the workload read-only with `shardloom fence` after this call had sent an HTTP \
+         request: check the request's effect before you retry"
+    )]
+    FencedAfterRequest,
     /// One of the messages has no destination.
     #[error("{0}")]
     NoReceiver(String),

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use shardloom_api::secrets::SecretsChange;
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::ChangeSecrets;
-use shardloom_control::secrets::SECRET_NAME_BYTES_MAX;
+use shardloom_control::secrets::{SECRET_NAME_BYTES_MAX, SealedValue};
 use shardloom_protocol::peer::rpc;
 use shardloom_protocol::secret_keys::SecretKey;
 use shardloom_transport::TrafficClass;
@@ -33,12 +34,13 @@ pub async fn change(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     workload: &str,
-    set: BTreeMap<String, String>,
-    remove: BTreeSet<String>,
+    change: SecretsChange,
 ) -> Result<(), Problem> {
-    check(workload, &set, &remove)?;
+    check(workload, &change)?;
+    let SecretsChange { set, remove, require } = change;
     let internal_error = |message: String| Problem::new(Code::Internal, message);
-    let (mut keys, mut sealed_values) = (Vec::new(), BTreeMap::new());
+    let mut keys = Vec::new();
+    let mut sealed_values = BTreeMap::from_iter(require.into_iter().map(|name| (name, SealedValue::MISSING)));
     for (name, value) in set {
         let key = encryption::generate_key()
             .map_err(|error| internal_error(format!("failed to generate an encryption key: {error}")))?;
@@ -58,21 +60,22 @@ pub async fn change(
         .map(drop)
 }
 
-fn check(workload: &str, set: &BTreeMap<String, String>, remove: &BTreeSet<String>) -> Result<(), Problem> {
+fn check(workload: &str, change: &SecretsChange) -> Result<(), Problem> {
+    let SecretsChange { set, remove, require } = change;
     let bad_request = |message: String| Err(Problem::new(Code::BadRequest, message));
     if !is_valid_name(workload) {
         return bad_request(format!("invalid workload name {workload:?}"));
     }
-    if set.is_empty() && remove.is_empty() {
+    if set.is_empty() && remove.is_empty() && require.is_empty() {
         return bad_request("specify a secret to set or remove".into());
     }
-    if let Some(name) = set.keys().find(|name| remove.contains(*name)) {
+    if let Some(name) = set.keys().chain(require).find(|name| remove.contains(*name)) {
         return bad_request(format!("cannot both set and remove secret {name:?}"));
     }
     let is_valid = |name: &String| {
         (1..=SECRET_NAME_BYTES_MAX).contains(&name.len()) && !name.chars().any(|c| c.is_control() || c == '=')
     };
-    match set.keys().find(|name| !is_valid(name)) {
+    match set.keys().chain(require).find(|name| !is_valid(name)) {
         Some(name) => bad_request(format!(
             "invalid secret name {name:?}: use 1 to {SECRET_NAME_BYTES_MAX} bytes, with no `=` or control \
              characters"

@@ -100,6 +100,9 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
     view.update_from(state);
     view.warnings.extend(warnings::host_conflicts(&view));
     view.warnings.extend(warnings::missing_gateway_targets(&view));
+    let workloads = view.workloads.values();
+    view.warnings.extend(workloads.filter_map(|one| warnings::missing_secret(&one.name, &one.secrets)));
+    view.warnings.extend(warnings::readers_that_could_call(state));
     view
 }
 

@@ -4,7 +4,7 @@ pub(crate) mod capture;
 mod orphaned_states;
 pub mod owned_shards;
 pub mod remedies;
-mod warnings;
+pub(crate) mod warnings;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

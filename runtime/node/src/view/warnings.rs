@@ -4,11 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use shardloom_api::nodes::NodeState;
 use shardloom_cluster::ClusterHandle;
-use shardloom_control::{ControlState, Fences};
+use shardloom_control::level::FormatLevel;
+use shardloom_control::{AccessToken, ControlState, Fences, Workload, WorkloadSecrets};
+use shardloom_protocol::admission::AuthMode;
 use shardloom_sharding::ids::NodeId;
 
 use super::remedies::sanitize;
 use super::{Member, View};
+
+/// The format level of the first release in which a `reader` token cannot call workloads.
+const READERS_CANNOT_CALL: FormatLevel = FormatLevel(12);
 
 /// Warns if there are too few nodes for the configured number of replicas.
 pub(crate) fn too_few_nodes(required_count: usize, possible: usize) -> Option<String> {
@@ -64,6 +69,41 @@ pub(crate) fn missing_gateway_targets(view: &View) -> Vec<String> {
     pairs
         .map(|(gateway, target)| format!("the gateway {gateway} calls {target}, which is not deployed"))
         .collect()
+}
+
+/// Explains why a workload cannot run, if a restore has left secrets without a value.
+pub(crate) fn missing_secret(workload: &str, secrets: &WorkloadSecrets) -> Option<String> {
+    let name = secrets.missing().next()?;
+    Some(format!(
+        "{workload} cannot run, because its backup names the secret {name:?} but has no value for it: run \
+         `shardloom secrets set {workload} {name}`, or remove the secret if it is no longer needed"
+    ))
+}
+
+/// Names the tokens that could call a protected workload before this release, until the upgrade leaves the
+/// retained events.
+pub(crate) fn readers_that_could_call(state: &ControlState) -> Option<String> {
+    let is_protected = |workload: &Workload| workload.current.spec.callers == AuthMode::Token;
+    let could_call = |token: &AccessToken| {
+        !token.role.may_call()
+            && state
+                .workloads
+                .iter()
+                .any(|(name, workload)| is_protected(workload) && token.limits.covers(name))
+    };
+    let mut readers = Vec::from_iter(state.access.iter().filter(|(_, token)| could_call(token)));
+    if !readers.is_empty() && state.level() >= READERS_CANNOT_CALL {
+        let upgraded_at = state.events.raised_to(READERS_CANNOT_CALL)?;
+        readers.retain(|(_, token)| token.since < upgraded_at);
+    }
+    let names = Vec::from_iter(readers.into_iter().map(|(name, _)| name));
+    (!names.is_empty()).then(|| {
+        format!(
+            "since 0.3.0, these `reader` tokens cannot call workloads: {}. Give a `caller` token to any client \
+             that calls with one. Replacing the tokens removes this warning",
+            names.join(", ")
+        )
+    })
 }
 
 /// Returns a warning for each quarantined node.

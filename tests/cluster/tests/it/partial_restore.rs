@@ -102,6 +102,7 @@ fn workload_restore_delivers_messages_once() {
             deploy_both(other)?;
             let output = other.cli(&["restore", &monday, "--workload", "carts"])?;
             ensure!(output.contains("shardloom secrets set carts mail-password"), "{output}");
+            other.cli(&["secrets", "remove", "carts", "mail-password"])?;
             other.cli(&["resume", "carts"])?;
             pay(other, "shop", "carts", 3)?;
             wait_for_balances(other, "carts", 8)

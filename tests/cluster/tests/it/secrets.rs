@@ -9,6 +9,8 @@ use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
+use crate::backup::back_up;
+
 /// The secret, which must not appear in any file.
 const VALUE: &str = "correct horse battery staple";
 /// The key file in a data directory.
@@ -78,5 +80,39 @@ fn secret_is_encrypted_and_readable_everywhere() {
                 Ok(())
             })
         })
+    });
+}
+
+#[test]
+fn restored_workload_waits_for_its_secrets() {
+    with_cluster(ClusterOptions::new(1), |cluster| {
+        let file = cluster.directory().join("value").display().to_string();
+        fs::write(&file, VALUE)?;
+        let set = |cluster: &Cluster, name| cluster.cli(&["secrets", "set", "vault", name, "--file", &file]);
+        set(cluster, "password")?;
+        set(cluster, "unused")?;
+        cluster.deploy("faulty", "vault", &[])?;
+        let backup = back_up(cluster, "backup")?;
+        for flags in [&[][..], &["--workload", "vault"]] {
+            with_cluster(ClusterOptions::new(1), |copy| {
+                copy.cli(&[&["restore", &backup], flags].concat())?;
+                ensure!(copy.cli(&["secrets", "list", "vault"])?.matches("missing").count() == 2);
+                let check_rejected = |name: &str| {
+                    let advice = format!("shardloom secrets set vault {name}");
+                    let reply = copy.call(0, "vault", "ada", "config", b"")?;
+                    ensure!(reply.status == 503 && reply.text().contains(&advice), "{}", reply.text());
+                    ensure!(copy.status(0)?.warnings.iter().any(|warning| warning.contains(&advice)));
+                    Ok(())
+                };
+                check_rejected("password")?;
+                // A deploy must not start the workload either.
+                copy.deploy("faulty", "vault", &[])?;
+                set(copy, "password")?;
+                check_rejected("unused")?;
+                copy.cli(&["secrets", "remove", "vault", "unused"])?;
+                check_readable(copy)
+            });
+        }
+        Ok(())
     });
 }

@@ -1,6 +1,6 @@
 //! `shardloom secrets`: manages workload settings whose values are never displayed.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 
@@ -78,7 +78,7 @@ impl Secrets {
             SecretsAction::Set { workload, name, file } => {
                 let value = read_value(file.as_deref(), &name)?;
                 let set = BTreeMap::from([(name.clone(), value)]);
-                let change = SecretsChange { set, remove: BTreeSet::new() };
+                let change = SecretsChange { set, ..SecretsChange::default() };
                 let response = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
                 note_scope(&client, &workload, &name);
                 output.print(&response.json, || format!("set secret {name} for {workload}\n"))
@@ -91,7 +91,8 @@ impl Secrets {
                 })
             }
             SecretsAction::Remove { workload, names } => {
-                let change = SecretsChange { set: BTreeMap::new(), remove: names.iter().cloned().collect() };
+                let change =
+                    SecretsChange { remove: names.iter().cloned().collect(), ..SecretsChange::default() };
                 let response = client.request(&CHANGE, &workload, &(), &change, LONG_TIMEOUT)?;
                 GatewayLinks::read(&client, &workload).note_unchanged_targets();
                 output.print(&response.json, || {
@@ -160,8 +161,8 @@ fn strip_newline(text: &str) -> &str {
 
 fn table(secrets: Vec<Secret>) -> String {
     let mut table = Table::new(&[("NAME", Align::Left), ("UPDATED", Align::Left)]);
-    for Secret { name, since } in secrets {
-        table.row([name, since.display()]);
+    for Secret { name, since, missing } in secrets {
+        table.row([name, if missing { "missing".to_owned() } else { since.display() }]);
     }
     table.to_string()
 }

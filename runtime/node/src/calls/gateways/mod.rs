@@ -132,7 +132,7 @@ impl Gateways {
 
     async fn context(&self, workload: &Workload, router: &CallRouter) -> Result<InstanceContext, Problem> {
         let Workload { name, spec, secrets, .. } = workload;
-        self.guests.secrets().ensure_keys(name, secrets).await?;
+        self.guests.secrets().ensure_values(name, secrets).await?;
         let view = self.cluster.view();
         Ok(InstanceContext {
             info: InstanceInfo {

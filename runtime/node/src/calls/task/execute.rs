@@ -177,6 +177,7 @@ impl ShardTask {
         let _ = cx.call.guest_finished_at.set(Instant::now());
         let is_discarded = is_preflight && !writes.is_empty();
         let write_result = match &answer {
+            _ if warm.was_fenced() => Err(ShardWriteError::Fenced),
             Ok(Ok(reply)) => match prepare_writes(cx, reply, writes) {
                 Ok(writes) if is_discarded || writes.is_empty() => Ok(LogEffect::Unchanged),
                 Ok(writes) => {
@@ -186,7 +187,7 @@ impl ShardTask {
             },
             _ => Ok(LogEffect::Unchanged),
         };
-        let write_result = cx.check_not_deleted(write_result);
+        let write_result = cx.check_not_deleted(write_result.map_err(|error| warm.refine_fence_error(error)));
         self.retain_instance(cx.workload, warm, write_result.is_ok() && !is_discarded);
         cx.complete(write_result, answer)
     }

@@ -75,7 +75,9 @@ impl CallContext<'_> {
             (Err(error), _) => {
                 let (code, executed) = match error {
                     ShardWriteError::TooLarge(_) => (Code::GuestLimit, Executed::RolledBack),
-                    ShardWriteError::ReadOnly(_) => (Code::Failed, Executed::RolledBack),
+                    ShardWriteError::ReadOnly(_) | ShardWriteError::FencedAfterRequest => {
+                        (Code::Failed, Executed::RolledBack)
+                    }
                     // Nothing was stored and the instance is dropped, so the call had no effect unless it
                     // could send external requests.
                     ShardWriteError::DiskFull { .. } if workload.spec.grants.is_empty() => {

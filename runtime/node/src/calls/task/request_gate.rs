@@ -4,7 +4,7 @@
 //! itself does not wait: calls that send nothing still run ahead of the quorum.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
@@ -13,12 +13,23 @@ use shardloom_host::{OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse
 use shardloom_sharding::ids::Position;
 use tokio::sync::watch;
 
+use crate::guests::outgoing::may_have_effect;
+
 /// Delays the requests of one instance.
 pub(super) struct RequestGate {
     hosts: Arc<dyn OutgoingHttp>,
     /// `None` before the first call, because start code reads no state.
     barrier: Mutex<Option<Barrier>>,
     has_sent: AtomicBool,
+    effects: Arc<EffectCounts>,
+}
+
+/// Counts the current call's requests that [may have an effect](may_have_effect).
+#[derive(Default)]
+struct EffectCounts {
+    started: AtomicUsize,
+    /// The started requests that a write fence has stopped.
+    fenced: AtomicUsize,
 }
 
 #[derive(Clone)]
@@ -29,7 +40,12 @@ struct Barrier {
 
 impl RequestGate {
     pub(super) fn new(hosts: Arc<dyn OutgoingHttp>) -> Arc<RequestGate> {
-        Arc::new(RequestGate { hosts, barrier: Mutex::default(), has_sent: AtomicBool::new(false) })
+        Arc::new(RequestGate {
+            hosts,
+            barrier: Mutex::default(),
+            has_sent: AtomicBool::new(false),
+            effects: Arc::default(),
+        })
     }
 
     fn barrier(&self) -> MutexGuard<'_, Option<Barrier>> {
@@ -40,6 +56,18 @@ impl RequestGate {
     pub(super) fn close_until(&self, committed: watch::Receiver<Position>, position: Position) {
         *self.barrier() = Some(Barrier { committed, position });
         self.has_sent.store(false, Ordering::Relaxed);
+        self.effects.started.store(0, Ordering::Relaxed);
+        self.effects.fenced.store(0, Ordering::Relaxed);
+    }
+
+    /// Returns whether a write fence has stopped one of the current call's requests.
+    pub(super) fn was_fenced(&self) -> bool {
+        self.effects.fenced.load(Ordering::Relaxed) > 0
+    }
+
+    /// Returns whether a retry of the current call could repeat an effect on another host.
+    pub(super) fn has_had_effect(&self) -> bool {
+        self.effects.started.load(Ordering::Relaxed) > self.effects.fenced.load(Ordering::Relaxed)
     }
 
     /// Returns whether the current call has sent a request.
@@ -56,13 +84,17 @@ impl OutgoingHttp for RequestGate {
     ) -> BoxFuture<'static, Result<OutgoingResponse, OutgoingError>> {
         self.has_sent.store(true, Ordering::Relaxed);
         let (hosts, barrier) = (Arc::clone(&self.hosts), self.barrier().clone());
+        let effects = Arc::clone(&self.effects);
         async move {
             if let Some(Barrier { mut committed, position }) = barrier
                 && committed.wait_for(|committed| *committed >= position).await.is_err()
             {
                 return Err(OutgoingError::Connect("the shard moved before earlier writes committed".into()));
             }
-            hosts.send(request, patience).await
+            effects.started.fetch_add(may_have_effect(request.method()).into(), Ordering::Relaxed);
+            let result = hosts.send(request, patience).await;
+            effects.fenced.fetch_add(matches!(result, Err(OutgoingError::Fenced)).into(), Ordering::Relaxed);
+            result
         }
         .boxed()
     }

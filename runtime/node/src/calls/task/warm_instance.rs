@@ -24,6 +24,7 @@ use crate::calls::other_objects::GuestEgress;
 use crate::calls::outcome::{self, Waiter};
 use crate::calls::request::CallKind;
 use crate::calls::state_handles::StateHandle;
+use crate::cluster::state::ShardWriteError;
 use crate::guests;
 use crate::guests::outgoing::GrantedHosts;
 use crate::problem::{Code, Problem};
@@ -79,6 +80,21 @@ impl WarmInstance {
                 || instance.has_discarded()
                 || erasure::requested_key(&output.writes).is_some());
         (WarmInstance { instance, is_outdated, ..self }, output)
+    }
+
+    /// Returns whether a write fence has stopped a request of the last call. The call then fails, whatever
+    /// the guest made of that error.
+    pub(super) fn was_fenced(&self) -> bool {
+        self.requests.as_ref().is_some_and(|requests| requests.was_fenced())
+    }
+
+    /// Keeps a client from retrying a fenced call that has had an effect on another host.
+    pub(super) fn refine_fence_error(&self, error: ShardWriteError) -> ShardWriteError {
+        let has_had_effect = self.requests.as_ref().is_some_and(|requests| requests.has_had_effect());
+        match error {
+            ShardWriteError::Fenced if has_had_effect => ShardWriteError::FencedAfterRequest,
+            error => error,
+        }
     }
 
     /// Holds the next call's HTTP requests until the writes that it can read are committed.
@@ -195,7 +211,7 @@ impl ShardTask {
     ) -> Result<WarmInstance, Problem> {
         let (workload, handle, is_resident) = (&cx.run, cx.handle, cx.is_resident());
         if !workload.secrets.by_name.is_empty() {
-            self.context.guests.secrets().ensure_keys(&workload.name, &workload.secrets).await?;
+            self.context.guests.secrets().ensure_values(&workload.name, &workload.secrets).await?;
         }
         let cached_instance = match workload.spec.state_scope {
             StateScope::Shard => self.warm.take(),
@@ -230,7 +246,6 @@ impl ShardTask {
             epoch,
             revision,
             requests,
-
             is_resident,
             is_outdated: false,
             _gauge_guard,

@@ -96,6 +96,7 @@ impl OutgoingLimiter {
 
 /// Sends a workload's outgoing requests, restricted to its granted hosts.
 pub struct GrantedHosts {
+    workload: String,
     grants: Vec<Grant>,
     response_timeout: Duration,
     cluster: Arc<ClusterClient>,
@@ -119,6 +120,7 @@ impl GrantedHosts {
         let (cluster, quota) = (Arc::clone(cluster), limiter.quota(workload));
         let response_timeout = RESPONSE_TIMEOUT.max(spec.wait_max());
         Some(Arc::new(GrantedHosts {
+            workload: workload.to_owned(),
             grants,
             response_timeout,
             cluster,
@@ -134,6 +136,9 @@ impl GrantedHosts {
         let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
         if !self.grants.iter().any(|grant| grant.allows_http(host, port)) {
             return Err(OutgoingError::NotGranted(format!("{host}:{port}")));
+        }
+        if may_have_effect(request.method()) && self.cluster.view().fences.covers(&self.workload) {
+            return Err(OutgoingError::Fenced);
         }
         let may_be_loopback =
             self.limiter.allows_loopback.load(Ordering::Relaxed) && !self.is_cluster_port(port);
@@ -157,6 +162,11 @@ impl GrantedHosts {
             .map(|(host, _)| strip_host(host).to_owned())
             .collect()
     }
+}
+
+/// Returns whether a request may change something at its receiver.
+pub fn may_have_effect(method: &http::Method) -> bool {
+    !matches!(*method, http::Method::GET | http::Method::HEAD)
 }
 
 /// A request's destination, already checked against the grants.

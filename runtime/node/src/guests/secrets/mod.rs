@@ -20,6 +20,7 @@ use tokio::time::Instant;
 pub use self::keys::KeyFile;
 use crate::cluster::ClusterClient;
 use crate::problem::{Code, Problem};
+use crate::view::warnings::missing_secret;
 
 /// Time allowed for a peer to store or send keys.
 pub const PEER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -41,9 +42,18 @@ impl Secrets {
         &self.keys
     }
 
+    /// Fails unless every secret can be decrypted. A guest that compares a credential with an absent secret
+    /// could admit everyone.
+    pub async fn ensure_values(&self, workload: &str, secrets: &WorkloadSecrets) -> Result<(), Problem> {
+        match missing_secret(workload, secrets) {
+            Some(message) => Err(Problem::new(Code::ShardUnavailable, message)),
+            None => self.ensure_keys(workload, secrets).await,
+        }
+    }
+
     /// Fetches any missing keys for these secrets. Fails if no live node has one of them.
     pub async fn ensure_keys(&self, workload: &str, secrets: &WorkloadSecrets) -> Result<(), Problem> {
-        let missing_ids = self.missing(secrets.by_name.values().map(|secret| secret.sealed.key));
+        let missing_ids = self.missing(secrets.present().map(|(_, secret)| secret.sealed.key));
         if missing_ids.is_empty() {
             return Ok(());
         }
@@ -51,7 +61,7 @@ impl Secrets {
         let name_if_key_missing = |(name, secret): (&String, &shardloom_control::Secret)| {
             self.keys.get(secret.sealed.key).is_none().then(|| name.clone())
         };
-        let Some(name) = secrets.by_name.iter().find_map(name_if_key_missing) else { return Ok(()) };
+        let Some(name) = secrets.present().find_map(name_if_key_missing) else { return Ok(()) };
         let message = format!(
             "no live node has the encryption key for the secret {name:?} of {workload}: start the nodes \
              that are down, or set the secret again (`shardloom secrets set {workload} {name}`)"
@@ -66,7 +76,7 @@ impl Secrets {
         workload: &str,
         secrets: &WorkloadSecrets,
     ) -> BTreeMap<String, String> {
-        for (name, secret) in &secrets.by_name {
+        for (name, secret) in secrets.present() {
             let key = self.keys.get(secret.sealed.key);
             match key.and_then(|key| encryption::decrypt(&key, workload, name, &secret.sealed)) {
                 Some(value) => drop(config.insert(name.clone(), value)),

@@ -16,6 +16,7 @@ pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Vec<
     let row = |(name, secret): (&String, &shardloom_control::Secret)| Secret {
         name: name.clone(),
         since: Since::new(secret.since, server.entry_time(secret.since)),
+        missing: secret.sealed.is_missing(),
     };
     Ok(secrets.by_name.iter().map(row).collect())
 }
@@ -25,9 +26,9 @@ pub async fn change(
     server: Arc<NodeServer>,
     request: AdminRequest<(), SecretsChange>,
 ) -> Result<ChangedSecrets, Problem> {
-    let SecretsChange { set, remove } = request.body;
+    let SecretsChange { set, remove, .. } = &request.body;
     let changed_secrets =
         ChangedSecrets { set: set.keys().cloned().collect(), removed: remove.iter().cloned().collect() };
-    secrets::change(&server, &request.authorization, &request.parameter, set, remove).await?;
+    secrets::change(&server, &request.authorization, &request.parameter, request.body).await?;
     Ok(changed_secrets)
 }

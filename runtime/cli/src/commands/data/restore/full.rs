@@ -112,7 +112,7 @@ impl RestoreJob<'_> {
         let restored_rows = self.restore_rows(restore, existing_shards)?;
         let config =
             with_retry("restoring the settings", || restore_config(self.client, &self.backup.manifest))?;
-        end_restore(self.client, restore)?;
+        end_restore(self.client, self.backup, |name| self.names.contains_key(name), restore)?;
         Ok((restored_rows, config))
     }
 

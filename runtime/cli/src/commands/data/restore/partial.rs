@@ -112,8 +112,10 @@ pub(crate) fn restore_rows(
         Ok(expected.rows)
     });
     bar.finish_and_clear();
-    let end_result =
-        restore_result.and_then(|rows| end_restore(client, restore).map(|()| rows.into_iter().sum()));
+    let end_result = restore_result.and_then(|rows| {
+        end_restore(client, backup, |name| names.contains_key(name), restore)?;
+        Ok(rows.into_iter().sum())
+    });
     let Err(error) = end_result else { return end_result };
     // Repeating a restore that has ended starts a new one, which discards the writes made since.
     match fetch_progress(client, restore, names) {

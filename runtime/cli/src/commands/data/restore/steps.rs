@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use shardloom_api::components::UploadQuery;
 use shardloom_api::restore::{self, ROWS, RestoredShard, Which};
-use shardloom_api::secrets;
+use shardloom_api::secrets::{self, SecretsChange};
 use shardloom_backup::bucket::catalog;
 use shardloom_backup::bucket::download::{self, DownloadedBackup};
 use shardloom_backup::bucket_url::BucketUrl;
@@ -228,7 +228,8 @@ impl VerifiedBackup {
         missing_secrets.retain(|workload, secret_names| {
             let existing_secrets =
                 client.read_resource(&secrets::LIST, workload).map(|list| list.value).unwrap_or_default();
-            secret_names.retain(|name| existing_secrets.iter().all(|secret| secret.name != *name));
+            secret_names
+                .retain(|name| existing_secrets.iter().all(|secret| secret.missing || secret.name != *name));
             names.contains_key(workload) && !secret_names.is_empty()
         });
         RestoreFollowUp { paused: paused_workloads.map(|workload| workload.name).collect(), missing_secrets }
@@ -253,7 +254,7 @@ impl RestoreFollowUp {
         let secrets = self.missing_secrets.iter().flat_map(|(workload, names)| {
             names.iter().map(move |name| {
                 format!(
-                    "\n{workload} is missing the secret {name}, because backups do not include secrets; \
+                    "\n{workload} cannot run without the secret {name}, which backups do not include; \
                      run `shardloom secrets set {workload} {name}`"
                 )
             })
@@ -308,8 +309,28 @@ pub(crate) fn send_rows(
     Ok(())
 }
 
+/// Keeps a workload from running without the secrets that it had.
+fn require_secrets(client: &Client, workload: &str, names: &[String]) -> anyhow::Result<()> {
+    let existing = client.read_resource(&secrets::LIST, workload)?.value;
+    let is_absent = |name: &&String| existing.iter().all(|secret| secret.name != **name);
+    let change =
+        SecretsChange { require: names.iter().filter(is_absent).cloned().collect(), ..Default::default() };
+    if !change.require.is_empty() {
+        client.request(&secrets::CHANGE, workload, &(), &change, LONG_TIMEOUT)?;
+    }
+    Ok(())
+}
+
 /// Ends the restore, which starts the restored workloads. Fails if the restore was aborted.
-pub(crate) fn end_restore(client: &Client, restore: u64) -> anyhow::Result<()> {
+pub(crate) fn end_restore(
+    client: &Client,
+    backup: &VerifiedBackup,
+    is_restored: impl Fn(&str) -> bool,
+    restore: u64,
+) -> anyhow::Result<()> {
+    for (workload, names) in backup.manifest.secrets.iter().filter(|(workload, _)| is_restored(workload)) {
+        with_retry("checking the secrets", || require_secrets(client, workload, names))?;
+    }
     let end = || Ok(client.request(&restore::END, "", &Which { restore }, &(), LONG_TIMEOUT)?);
     with_retry("finishing the restore", end).map(drop)
 }
