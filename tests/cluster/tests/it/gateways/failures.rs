@@ -119,6 +119,19 @@ fn disconnect_does_not_stop_a_request_between_writes() {
 }
 
 #[test]
+fn client_timeout_does_not_stop_a_request_between_writes() {
+    with_gateway(1, &[], |cluster| {
+        for (room, header, value) in [("a", "shardloom-timeout-ms", "900"), ("b", "grpc-timeout", "900m")] {
+            add(cluster, 0, room).send()?.ensure_ok()?;
+            let reply = add(cluster, 0, room).header("x-then", "repeat").header(header, value).send()?;
+            assert_problem(&reply, 504, "unknown", "the gateway continues");
+            wait_for_count(cluster, room, 3)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn saturated_gateway_leaves_capacity_for_objects() {
     for (limit, value) in [
         ("limits.gateway_requests_max", 3),

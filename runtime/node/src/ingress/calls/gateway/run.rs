@@ -48,7 +48,8 @@ struct HandlerRun {
 /// Returns the handler's answer, and its body if that is streamed.
 ///
 /// # Cancel safety
-/// A buffered request runs to its end, so that a client's disconnect does not stop it between two writes.
+/// A buffered request runs to its end, so that neither a client's disconnect nor its timeout stops it between
+/// two writes.
 pub(super) async fn execute(
     server: &Arc<NodeServer>,
     version: &Arc<Workload>,
@@ -103,7 +104,7 @@ pub(super) async fn execute(
     Ok((answer, body))
 }
 
-/// Starts the handler in a task of its own, and waits for its response head.
+/// Starts the handler in a task of its own, and waits up to the client's `timeout` for its response head.
 async fn start(
     server: &Arc<NodeServer>,
     version: &Arc<Workload>,
@@ -114,10 +115,11 @@ async fn start(
     timeout: Duration,
 ) -> RunResult {
     let started = Instant::now();
-    let deadline = started + timeout;
+    let client_deadline = started + timeout;
+    let deadline = started + timeout.max(calls::timeout(&server.timings, version, &HeaderMap::new())?);
     let admission =
         async { Ok((gateway.admit()?, server.gateways.acquire(&gateway, &server.router).await?)) };
-    let admission = tokio::time::timeout_at(deadline, admission).await.unwrap_or_else(|_| {
+    let admission = tokio::time::timeout_at(client_deadline, admission).await.unwrap_or_else(|_| {
         let message = format!("the deadline passed while this node was loading {}", version.name);
         Err(Problem::new(Code::DeadlineExceeded, message).executed(Executed::No))
     });
@@ -149,7 +151,17 @@ async fn start(
             }
         }
     }));
-    result.await.unwrap_or_else(|_| Err(Problem::new(Code::OwnerLost, "the node is shutting down")))
+    tokio::select! {
+        biased;
+        result = result => {
+            result.unwrap_or_else(|_| Err(Problem::new(Code::OwnerLost, "the node is shutting down")))
+        }
+        // At its own deadline, the handler reports a more specific error.
+        () = tokio::time::sleep_until(client_deadline), if client_deadline < deadline => {
+            let message = "the client's timeout has passed, but the gateway continues with the request";
+            Err(Problem::new(Code::DeadlineExceeded, message).executed(Executed::Unknown))
+        }
+    }
 }
 
 impl HandlerRun {
