@@ -117,10 +117,6 @@ func (response *response) begin() {
 	response.WriteHeader(http.StatusOK)
 	header := response.header
 	kept := response.kept.Bytes()
-	_, isTyped := header["Content-Type"]
-	if len(kept) > 0 && !isTyped && header.Get("Content-Encoding") == "" {
-		header.Set("Content-Type", http.DetectContentType(kept))
-	}
 	response.body = respond(response.out, response.status, header)
 	response.hasBegun = true
 	// Who does not listen any more needs no answer.

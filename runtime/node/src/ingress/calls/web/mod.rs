@@ -135,8 +135,21 @@ pub(super) fn component_response(
             response.headers_mut().insert(name, value);
         }
     }
+    forbid_sniffing(&mut response);
     conformance::strip_body(&mut response, head);
     response
+}
+
+/// Marks a body without a type as text. A browser would otherwise run a visitor's `<script>` that it echoes.
+fn forbid_sniffing(response: &mut Response) {
+    // The headers of a 304 would replace those of the cached response.
+    let has_body = !matches!(response.status(), StatusCode::NO_CONTENT | StatusCode::NOT_MODIFIED)
+        && response.body().size_hint().exact() != Some(0);
+    let headers = response.headers_mut();
+    if has_body && headers.get(header::CONTENT_TYPE).is_none_or(HeaderValue::is_empty) {
+        headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("text/plain; charset=utf-8"));
+        headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    }
 }
 
 /// Returns the version that runs for the request's key. `host` is the `--host` that routed the request, if
