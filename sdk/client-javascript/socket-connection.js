@@ -220,6 +220,8 @@ export async function diagnoseHandshake({ url, token, silence, pin }, stopped) {
       const mismatch = pin.observeSubscription(origin, response);
       if (mismatch) return { failure: mismatch };
       if (response.status < 400) break;
+      // Otherwise the network failed the request with cookies, and their absence may have caused this error.
+      if (credentials === "omit" && response.headers.get("access-control-allow-origin") !== "*") break;
       return rejection(origin, response, await connection.rest(REJECTION_BYTES_MAX));
     } catch {
       continue;

@@ -229,3 +229,22 @@ test("ws: close reports error replies that were not read", async () => {
   for (const reply of ['{"executed": true}', error, '"executed"', error]) await socket.send(reply);
   await assert.rejects(socket.close(), { code: "too-many-calls", detail: /^2 message.*slow down$/ });
 });
+
+/** Fails requests with cookies, as a network that is down or a browser's CORS check does. */
+function failRequestsWithCookies() {
+  const original = globalThis.fetch;
+  globalThis.fetch = (url, options) => (options.credentials === "include" ? Promise.reject(new TypeError("failed")) : original(url, options));
+  cleanups.push(() => (globalThis.fetch = original));
+}
+
+test("standard: a rejection for want of cookies is not final", async () => {
+  failRequestsWithCookies();
+  const socket = connectWith(undefined, [await serve(problem(401, "unauthenticated"), greet)]);
+  assert.deepEqual(kinds(await take(socket, 2)), ["open", "message"]);
+});
+
+test("standard: a rejection is final if the workload accepts no cookies", async () => {
+  failRequestsWithCookies();
+  const rejection = { ...problem(401, "unauthenticated"), headers: { "access-control-allow-origin": "*" } };
+  await assert.rejects(take(connectWith(undefined, [await serve(rejection, greet)]), 1), { code: "unauthenticated" });
+});

@@ -132,7 +132,9 @@ async fn only_allowed_origins_read_rejections() {
     let rejection = client.send("GET", "/w/site/seen", &[("origin", APP_ORIGIN)], b"").await;
     rejection.problem(401, "unauthenticated", "no");
     assert_eq!(rejection.header("access-control-allow-origin"), APP_ORIGIN);
-    assert!(rejection.header("access-control-expose-headers").contains("www-authenticate"), "{rejection:?}");
+    for name in ["www-authenticate", "access-control-allow-origin"] {
+        assert!(rejection.header("access-control-expose-headers").contains(name), "{rejection:?}");
+    }
     assert_eq!(rejection.header("vary"), "origin");
     let other_origin = client.send("GET", "/w/site/seen", &[("origin", "https://other.example")], b"").await;
     assert!(

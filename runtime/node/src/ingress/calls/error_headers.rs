@@ -110,14 +110,15 @@ fn match_origin(
 
 /// Adds the CORS headers that expose a response and all its headers to the requesting page.
 fn expose(headers: &mut HeaderMap, allow_origin: HeaderValue) {
-    let names: Vec<&str> = headers.keys().map(HeaderName::as_str).collect();
-    if let Ok(names) = HeaderValue::try_from(names.join(", ")) {
-        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
-    }
     // An explicitly listed origin may send cookies, for example if the key is in one.
     if allow_origin != ANY {
         headers.insert(header::ACCESS_CONTROL_ALLOW_CREDENTIALS, HeaderValue::from_static("true"));
     }
     headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, allow_origin);
+    // The JavaScript client reads the allowed origin too, to learn whether it can send cookies.
+    let names: Vec<&str> = headers.keys().map(HeaderName::as_str).collect();
+    if let Ok(names) = HeaderValue::try_from(names.join(", ")) {
+        headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, names);
+    }
     headers.append(header::VARY, HeaderValue::from_static("origin"));
 }
