@@ -27,7 +27,6 @@ function parse(data: string | Uint8Array): { ask?: unknown; stop?: unknown } {
 }
 
 export default class Chat extends Durable<{ part: TextPart }> {
-  static strict = true;
   static settings = { timeout: "10m", limits: { deadline_ms: 30_000 } };
 
   /** `onConnect` waits for a running answer, so a late client subscribes to this query meanwhile. */

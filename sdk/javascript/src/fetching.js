@@ -55,7 +55,12 @@ async function fetched(call, input, init, stack) {
       if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.set("content-length", content.length);
     }
     const release = call.defer(() => void (call.cancelledRequest ??= url.host));
-    const answer = await queue.request(signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf)).finally(release);
+    const sent = queue.request(signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf));
+    queue.unanswered.add(sent);
+    const answer = await sent.finally(() => {
+      queue.unanswered.delete(sent);
+      release();
+    });
     const location = answer.headers.find(([name]) => name === "location")?.[1];
     if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") {
       return asFetched(responseOf(answer, queue, method, signal, errorOf), url.href, redirects > 0);

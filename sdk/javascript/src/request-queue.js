@@ -18,6 +18,8 @@ export class RequestQueue {
   #waiting = new Set();
   /** @type {(() => void) | undefined} */
   #onEmpty;
+  /** @type {Set<Promise<unknown>>} The requests that have no response yet. */
+  unanswered = new Set();
 
   /** @param {Call} call */
   constructor(call) {

@@ -1,7 +1,6 @@
 // Classes in handler tests.
 
 import assert from "node:assert/strict";
-import { once } from "node:events";
 import { beforeEach, test } from "node:test";
 
 import { call, Conflict, Durable, internal, query } from "@shardloom/guest";
@@ -229,17 +228,52 @@ test("a mistake in a method is reported when it runs, with its fix", async () =>
   await assert.rejects(runner.$connect(), /does not accept WebSockets: add onConnect/);
 });
 
-test("a field that is used as state is reported", async () => {
+test("a field that is used as state fails the call", async () => {
   class Shadow extends Durable {
     state = { count: 0 };
     @call add() {}
   }
   await assert.rejects(world.object(Shadow, "a").add(), /hides the object's durable state/);
-  class Counter extends Durable {
-    count = 0;
-    @call add() { return ++this.count; }
+  const changes = [
+    [() => 0, (value) => value + 1],
+    [() => [0, 0], (value) => (value[1]++, value)],
+    [() => ({ votes: { ada: 1 } }), (value) => (value.votes.ada++, value)],
+    [() => new Map([["ada", 1]]), (value) => value.set("ada", 2)],
+    [() => new Set(), (value) => value.add("ada")],
+  ];
+  for (const [initial, change] of changes) {
+    class Counter extends Durable {
+      count = initial();
+      @call add() {
+        this.state.set("called", true);
+        this.count = change(this.count);
+      }
+      @query called() { return this.state.has("called"); }
+    }
+    await assert.rejects(world.object(Counter, "a").add(), /the change to Counter.count would be lost.*this.state.set/);
+    assert.equal(await world.object(Counter, "a").called(), false);
   }
-  const warning = once(process, "warning");
-  assert.equal(await world.object(Counter, "a").add(), 1);
-  assert.match((await warning)[0].message, /the change to Counter.count is lost.*this.state.set/);
+});
+
+test("a field can be loaded from state, or be scratch space", async () => {
+  class List extends Durable {
+    items = this.state.get("items") ?? [];
+    last;
+    @call add(item, isSaved) {
+      this.items.push((this.last = item));
+      if (isSaved) this.state.set("items", this.items);
+      return this.items;
+    }
+  }
+  const list = world.object(List, "list");
+  await list.add("a", true);
+  await assert.rejects(list.add("b", false), /List.items would be lost/);
+  assert.deepEqual(await list.add("c", true), ["a", "c"]);
+});
+
+test("a point in time is not a duration", async () => {
+  class Reminder extends Durable {
+    @call set(when) { this.timer("soon", when).set(0); }
+  }
+  await assert.rejects(world.object(Reminder, "a").set(Date.UTC(2027, 0)), /looks like a point in time/);
 });

@@ -5,6 +5,7 @@ import { execFile, spawn } from "node:child_process";
 import { createCipheriv, pbkdf2Sync } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
+import { createServer as createHttpServer } from "node:http";
 import { createServer } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
@@ -78,6 +79,47 @@ async function callNotes(key, method, values) {
   if (!response.ok) throw new Error(`${body}\n${(await run(BINARY, "logs", "notes")).stdout.slice(-2000)}`);
   return body === "" ? undefined : JSON.parse(body);
 }
+
+let shopDeployed;
+
+async function callShop(method, body) {
+  await (shopDeployed ??= deploy("shop", "--grant", `http:${HOST}`));
+  return (await fetch(`${node}/v1/call/shop/ada?method=${method}`, { method: "POST", body })).json();
+}
+
+test("a fence stops requests with effects, and a call that has sent one is not retryable", async (context) => {
+  const received = [];
+  const service = createHttpServer(async ({ method, url }, response) => {
+    received.push(method);
+    if (url === "/fence") await run(BINARY, "fence", "shop");
+    response.end();
+  }).listen(0, HOST);
+  context.after(() => service.close());
+  await once(service, "listening");
+  const pay = (path, method) => callShop("pay", JSON.stringify([`http://${HOST}:${service.address().port}${path}`, method]));
+
+  const overtaken = await pay("/fence", "POST");
+  assert.deepEqual([overtaken.code, overtaken.retryable], ["failed", false]);
+  for (const method of ["POST", "DELETE"]) {
+    const stopped = await pay("/", method);
+    assert.deepEqual([stopped.code, stopped.retryable], ["fenced", true]);
+  }
+  assert.equal(await pay("/", "GET"), 200);
+  assert.deepEqual([received, await callShop("paid", "")], [["POST", "GET"], null]);
+  await run(BINARY, "unfence", "shop");
+  assert.equal(await pay("/", "POST"), 200);
+});
+
+test("an integer argument comes back unchanged, or is invalid", async () => {
+  for (let bits = 50n; bits < 72n; bits++) {
+    for (const integer of [(1n << bits) + 1n, -(1n << bits), 10n ** (bits / 3n)]) {
+      const reply = await callShop("echo", `[{"text": "\\\\\\"${integer}", "real": ${integer}.5, "id": ${integer}}]`);
+      if (reply.code === undefined) assert.equal(JSON.stringify(reply.id), String(integer));
+      else assert.ok(reply.code === "invalid" && !Number.isSafeInteger(Number(integer)), JSON.stringify(reply));
+    }
+  }
+  assert.equal(await callShop("echo", '["\\"1234567890123456789", 0.1234567890123456789]'), '"1234567890123456789');
+});
 
 sqlScenarios((key) => new Proxy({}, { get: (_, method) => (...values) => callNotes(key, method, values) }));
 

@@ -1,4 +1,4 @@
-// A value comes back as it was, or is rejected, or causes a warning (F6).
+// A value comes back as it was, or is rejected.
 
 import assert from "node:assert/strict";
 import { it } from "node:test";
@@ -18,9 +18,8 @@ const CHANGED = [Buffer.from("hi"), Object.assign(new Error("no funds"), { code:
 const PLACES = [(value) => value, (value) => [1, { deep: [value] }]];
 const USES = [(self, value) => self.state.set("a", value), (_, value) => value, (self, value) => self.send("other", "k").note(value), (self, value) => self.publish("e", value)];
 
-function use(strict, action, value) {
+function use(action, value) {
   class Holder extends Durable {
-    static strict = strict;
     @call use() {
       return action(this, value);
     }
@@ -29,16 +28,21 @@ function use(strict, action, value) {
   return world.object(Holder, "k").use();
 }
 
-it("a strict class rejects every value that JSON changes, wherever it is used", async () => {
+it("a class rejects every value that JSON changes, wherever it is used", async () => {
   for (const action of USES) {
-    for (const value of PLACES.flatMap((place) => CHANGED.map(place))) await assert.rejects(use(true, action, value), /must be JSON/);
-    await use(true, action, [{ a: null, b: undefined, toJSON: 1 }, Object.create(null), new (class { x = 1; })()]);
+    for (const value of PLACES.flatMap((place) => CHANGED.map(place))) await assert.rejects(use(action, value), /must be JSON/);
+    await use(action, [{ a: null, b: undefined, toJSON: 1 }, Object.create(null), new (class { x = 1; })()]);
   }
 });
 
-it("another class accepts them with a warning", async () => {
-  for (const value of CHANGED) {
-    await use(false, USES[0], value);
-    assert.match(world.logged[0].message, /the value of "a" must be JSON/);
-  }
+it("strict can only be true", async () => {
+  const classWith = (strict) =>
+    class extends Durable {
+      static strict = strict;
+      @call one() {
+        return 1;
+      }
+    };
+  assert.equal(await world.object(classWith(true), "k").one(), 1);
+  await assert.rejects(async () => world.object(classWith(false), "k").one(), /every class is strict/);
 });

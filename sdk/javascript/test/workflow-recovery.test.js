@@ -8,7 +8,6 @@ import { Conflict, Invalid, NotFound } from "@shardloom/guest";
 import { world } from "../testing/world.js";
 import { assertStalled, outline, randomOf, started, workflowOf } from "./workflow/runs.js";
 
-const STRICT = { strict: true };
 const reject = (error) => Promise.reject(error);
 
 beforeEach(() => world.reset());
@@ -54,7 +53,7 @@ describe("a bad deploy", () => {
     assert.equal((await resume(run, { skipUnreached: true })).status, "completed");
   });
 
-  for (const [bug, statics, outcome] of [["range", {}, "failed"], ["range", STRICT, "stalled"], ["option", {}, "stalled"], ["decision", STRICT, "rejected"]]) {
+  for (const [bug, outcome] of [["range", "stalled"], ["option", "stalled"], ["decision", "rejected"]]) {
     it(`with a ${bug} leaves a run ${outcome}, which resumes with its signals (F2, F8)`, async () => {
       let charges = 0;
       const version = (kind) => async (step) => {
@@ -63,26 +62,24 @@ describe("a bad deploy", () => {
         if (kind === "decision") throw new NotFound("no such item");
         return step.waitFor("go");
       };
-      await deploy(version(), statics);
-      const replies = await signal(await deploy(version(bug), statics));
+      await deploy(version());
+      const replies = await signal(await deploy(version(bug)));
       assert.deepEqual(replies.flatMap(({ headers = [] }) => headers.filter(([name]) => name === "shardloom-outcome")), [["shardloom-outcome", outcome]]);
-      const run = await deploy(version(), statics);
+      const run = await deploy(version());
       const { status, result, stall, error } = await resume(run);
       assert.deepEqual([status, result, stall, error, charges, await run.$resume()], ["completed", true, undefined, undefined, 1, false]);
     });
   }
 
-  for (const statics of [{}, STRICT]) {
-    it(`that removes a step ${statics.strict ? "stalls a strict run" : "only warns by default"}`, async () => {
-      await deploy(async (step) => [await step.do("old", () => 1), await step.waitFor("go")], statics);
-      const run = await deploy((step) => step.waitFor("go"), statics);
-      await signal(run);
-      if (statics.strict) return assertStalled(run, "diverged");
-      const { status, steps } = await run.status();
-      assert.deepEqual([status, steps[0].skipped], ["completed", true]);
-      assert.match(world.logged.at(-1).message, /without reaching 1 stored step/);
-    });
-  }
+  it("that renames a finished step does not repeat it", async () => {
+    let charges = 0;
+    const version = (name) => async (step) => [await step.do(name, () => ++charges), await step.waitFor("go")];
+    await deploy(version("charge"));
+    const run = await deploy(version("charge card"));
+    await signal(run);
+    await assertStalled(run, "diverged");
+    assert.deepEqual([(await resume(await deploy(version("charge")))).status, charges], ["completed", 1]);
+  });
 
   it("cannot skip a step that followed a failed one", async () => {
     const version = (undoes) => async (step) => {
@@ -104,8 +101,8 @@ describe("a bad deploy", () => {
     };
     for (const [first, expected] of [[rest, false], [patched, true]]) {
       world.reset();
-      await deploy(first, STRICT);
-      const run = await deploy(patched, STRICT);
+      await deploy(first);
+      const run = await deploy(patched);
       await signal(run);
       assert.equal((await run.status()).result, expected);
     }
@@ -113,10 +110,10 @@ describe("a bad deploy", () => {
 });
 
 describe("resume", () => {
-  for (const [statics, options, status] of [[{}, {}, "failed"], [STRICT, {}, "running"], [STRICT, { retries: 5 }, "failed"]]) {
+  for (const [options, status] of [[{}, "running"], [{ retries: 5 }, "failed"]]) {
     it(`gives a ${status} step its retries back, with the same key (F4)`, async () => {
       const keys = [];
-      const run = await deploy((step) => step.do("ship", options, () => keys.push(step.key) === 12 || reject(new Error("down"))), statics);
+      const run = await deploy((step) => step.do("ship", options, () => keys.push(step.key) === 12 || reject(new Error("down"))));
       await world.advance("1h");
       assert.deepEqual([(await run.status()).status, keys.length], [status, 6]);
       assert.deepEqual([(await resume(run)).status, keys.length, new Set(keys).size], ["completed", 12, 1]);
@@ -181,7 +178,7 @@ describe("compensations", () => {
       step.compensate("refund", () => refunds++);
       await step.do("charge", () => reject(new Error("no response")));
       step.compensate("recall", () => refunds++);
-    }, STRICT);
+    });
     await world.advance("1h");
     assert.deepEqual([refunds, await run.cancel(), await run.cancel()], [0, true, false]);
     await world.advance("1h");
@@ -206,8 +203,8 @@ describe("compensations", () => {
   });
 });
 
-it("a renamed compensation stalls a strict run at its next replay, and is not stored", async () => {
-  const saga = (name) => deploy((step) => (step.compensate(name, () => 1), step.waitFor("go")), { strict: true });
+it("a renamed compensation stalls a run at its next replay, and is not stored", async () => {
+  const saga = (name) => deploy((step) => (step.compensate(name, () => 1), step.waitFor("go")));
   await saga("refund");
   const run = await saga("renamed");
   await signal(run, "unrelated");
@@ -215,9 +212,9 @@ it("a renamed compensation stalls a strict run at its next replay, and is not st
   assert.deepEqual((await resume(await saga("refund"))).steps.map(({ name }) => name), ["refund", "go"]);
 });
 
-it("a missing step stalls a strict run even if it only continues to wait", async () => {
-  await deploy(async (step) => [await step.do("check", () => 1), await step.waitFor("go")], { strict: true });
-  const run = await deploy((step) => step.waitFor("go"), { strict: true });
+it("a missing step stalls a run even if it only continues to wait", async () => {
+  await deploy(async (step) => [await step.do("check", () => 1), await step.waitFor("go")]);
+  const run = await deploy((step) => step.waitFor("go"));
   await signal(run, "unrelated");
   await assertStalled(run, "diverged", /check/);
   await resume(run, { skipUnreached: true });
@@ -227,8 +224,8 @@ it("a missing step stalls a strict run even if it only continues to wait", async
 
 it("a new failure before a stored step is named, and compensates after one override", async () => {
   const saga = (validate) => async (step) => [step.compensate("refund", () => 1), await validate(), await step.do("charge", () => 1), await step.waitFor("go")];
-  await deploy(saga(() => {}), { strict: true });
-  const run = await deploy(saga(() => reject(new Conflict("new rule"))), { strict: true });
+  await deploy(saga(() => {}));
+  const run = await deploy(saga(() => reject(new Conflict("new rule"))));
   await signal(run);
   await assertStalled(run, "diverged", /new rule/);
   const { status, steps } = await resume(run, { skipUnreached: true });
@@ -264,7 +261,7 @@ it("an explicit undefined is no signal (F5)", async () => {
   await assert.rejects(run.signal("approved", undefined), /is undefined/);
 });
 
-it("no generated strict saga both refunds and ships, or repeats a completed body", async () => {
+it("no generated saga both refunds and ships, or repeats a completed body", async () => {
   const ends = new Set();
   for (let seed = 1; seed <= 60; seed++) {
     world.reset();
@@ -293,7 +290,7 @@ it("no generated strict saga both refunds and ships, or repeats a completed body
         throw error;
       }
     };
-    const statics = { strict: true, settings: { resident } };
+    const statics = { settings: { resident } };
     let run = await deploy(version(), statics);
     const tryResume = () => run.$resume().catch((error) => assert.ok(error instanceof Conflict));
     for (let action = 0; action < 8; action++) {

@@ -126,10 +126,10 @@ describe("a run", () => {
   it("keeps the last step's writes when the code after it throws", async () => {
     const run = await started(async function (step) {
       await step.do("write", () => this.state.set("a", 1));
-      throw new RangeError(`${"x".repeat(1987)}😀`);
+      throw new Conflict(`${"x".repeat(1989)}😀`);
     });
     assert.deepEqual(ownState(run), { a: 1 });
-    assert.equal((await run.status()).error, `RangeError: ${"x".repeat(1987)}\ufffd`);
+    assert.equal((await run.status()).error, `Conflict: ${"x".repeat(1989)}\ufffd`);
   });
 
   it("stalls at its 1,001st step", async () => {
@@ -212,7 +212,8 @@ describe("a failed attempt", () => {
       const run = await started((step) => step.do("down", options, () => (times.push(Date.now() - start), keys.add(step.key), fail("down"))));
       await world.advance("1h");
       assert.deepEqual([times, keys.size], [expected, 1]);
-      await assertFailed(run, /^StepError: step "down" failed: Error: down$/);
+      if (options?.retries === undefined) await assertStalled(run, "retries");
+      else await assertFailed(run, /^StepError: step "down" failed: Error: down$/);
     });
   }
 
@@ -587,16 +588,19 @@ describe("another version (review case 11)", () => {
     return run;
   }
 
-  it("ignores steps that it does not know", async () => {
+  it("skips steps that it does not know only if an operator says so", async () => {
     await started(async (step) => [await step.do("new", () => 1), await step.do("old", () => 2), await step.waitFor("new signal")]);
     const run = await deployed(workflowOf(async (step) => [await step.do("old", () => fail("ran again")), await step.waitFor("old signal")]));
     await run.signal("old signal", 3);
+    await world.advance(0);
+    await assertStalled(run, "diverged");
+    await run.$resume({ skipUnreached: true });
     await world.advance(0);
     assert.deepEqual((await run.status()).result, [2, 3]);
     assert.deepEqual(await outline(run), ["new completed", "old completed", "new signal cancelled", "old signal completed"]);
   });
 
-  it("leaves a loop whose condition reads the clock", async () => {
+  it("stalls in a loop whose condition reads the clock", async () => {
     const run = await started(async (step) => {
       const deadline = await step.do("deadline", () => Date.now() + 2500);
       while (Date.now() < deadline) {
@@ -606,20 +610,16 @@ describe("another version (review case 11)", () => {
       return step.do("give up", () => "late");
     });
     await world.advance("5s");
-    const { result, steps } = await run.status();
-    assert.deepEqual([result, steps.filter(({ skipped }) => skipped).length], ["late", 3]);
+    await assertStalled(run, "diverged");
   });
 
-  it("stalls on a known name of another kind, and keeps the step before it", async () => {
+  it("stalls on a known name of another kind", async () => {
     await started(async (step) => [await step.do("a", () => 1), await step.waitFor("go")]);
-    const changed = await deployed(workflowOf(async function (step) {
-      await step.do("first", () => this.state.set("writes", (this.state.get("writes") ?? 0) + 1));
-      await step.sleep("a", 1);
-    }));
+    const changed = await deployed(workflowOf((step) => step.sleep("a", 1)));
     await changed.signal("go");
     const [rejection] = (await world.advance(0)).slice(-1);
     assert.match(rejection.val, /the journal has step.do\("a"\) where this version calls step.sleep\("a"\)/);
-    assert.deepEqual([(await changed.status()).deadLetter, ownState(changed)], [true, { writes: 1 }]);
+    assert.equal((await changed.status()).deadLetter, true);
   });
 
   for (const place of ["during replay", "after a new step"]) {
@@ -646,8 +646,8 @@ describe("another version (review case 11)", () => {
     });
   }
 
-  it("fails on a bug before the first step", async () => {
-    await assertFailed(await started((_, order) => order.address), /^TypeError/);
+  it("stalls on a bug before the first step", async () => {
+    await assertStalled(await started((_, order) => order.address), "bug", /TypeError/);
   });
 
   it("that is not a workflow makes the timer a dead letter", async () => {
@@ -656,4 +656,20 @@ describe("another version (review case 11)", () => {
     await world.advance("1s");
     assert.deepEqual(world.timers("k").map(({ name, dueAt }) => [name, dueAt]), [["$workflow", undefined]]);
   });
+});
+
+it("a step sends the requests that it does not await", async () => {
+  const notify = async () => {
+    await null;
+    await fetch(API);
+    await fetch(API);
+  };
+  for (const body of [() => void notify(), async () => void notify()]) {
+    world.reset();
+    world.answers(API, { body: "sent", delay: 1000 });
+    const run = world.object(workflowOf((step) => step.do("notify", body)), "k");
+    await run.start();
+    await world.advance("1h");
+    assert.deepEqual([(await run.status()).status, world.fetched().length], ["completed", 2]);
+  }
 });

@@ -7,7 +7,6 @@ import { setImmediate as nextTask } from "node:timers/promises";
 import { bytesOf } from "../src/bytes.js";
 import { beginCall } from "../src/call.js";
 import { millisecondsOf } from "../src/class/duration.js";
-import { LOST_FIELD } from "../src/class/lost-fields.js";
 import { context } from "../src/context.js";
 import { isFetchExport } from "../src/entry/exported.js";
 import { handlerOf as fetchHandlerOf } from "../src/entry/fetch-exported.js";
@@ -97,12 +96,7 @@ class World {
     this.tellingBytes = publishing("-binary");
     this.waiting = { waitFor: (nanoseconds) => this.underWay.clock.waitFor(nanoseconds) };
     this.info = { current: () => ({ ...this.place }) };
-    this.logging = {
-      log: (level, context, message) => {
-        this.logged.push({ level, context, message });
-        if (context === LOST_FIELD) process.emitWarning(message);
-      },
-    };
+    this.logging = { log: (level, context, message) => void this.logged.push({ level, context, message }) };
     this.keyvalue = {
       open: (name) => new Bucket(name, () => this.full, () => this.underWay?.isClosed),
       increment: (bucket, key, delta) => bucket.increment(key, delta),

@@ -91,15 +91,29 @@ class Recovery(Base):
             self.assertEqual((resume(deploy(saga("refund"))), refunds), ("cancelled", ["refund"]))
 
     def test_resume_restores_the_retries_and_keeps_the_key(self):
-        async def script(self, step):
-            await step.do("ship", lambda: keys.append(step.key) or len(keys) == 12 or fail(OSError("down")))
+        def shipping(options):
+            async def script(self, step):
+                def ship():
+                    return keys.append(step.key) or len(keys) == 12 or fail(OSError("down"))
 
-        for strict, stop in [(False, "failed"), (True, "retries")]:
+                await step.do("ship", ship, **options)
+
+            return script
+
+        for options, stop in [({"retries": 5}, "failed"), ({}, "retries")]:
             world.reset()
             keys = []
-            run = deploy(script, strict=strict)
+            run = deploy(shipping(options))
             self.assertEqual((end(run), len(keys)), (stop, 6))
             self.assertEqual((resume(run), len(keys), len(set(keys))), ("completed", 12, 1))
+
+    def test_strict_can_only_be_true(self):
+        async def script(self, step):
+            pass
+
+        self.assertEqual(end(deploy(script, strict=True)), "completed")
+        with self.assertRaisesRegex(TypeError, "every workflow is strict"):
+            deploy(script, strict=False)
 
     def test_error_of_the_host_is_retried_and_then_stalls(self):
         async def script(self, step):
@@ -111,7 +125,7 @@ class Recovery(Base):
         size = 1
         self.assertEqual((resume(run), len(world.messages())), ("completed", 1))
 
-    def test_strict_run_needs_a_patch_for_a_new_step(self):
+    def test_run_needs_a_patch_for_a_new_step(self):
         def version(condition):
             async def script(self, step):
                 if is_checked := condition(step):
@@ -120,7 +134,7 @@ class Recovery(Base):
                 await step.sleep("pause", 1)
                 return is_checked
 
-            return deploy(script, strict=True)
+            return deploy(script)
 
         version(lambda step: False)
         self.assertEqual(end(version(lambda step: True)), "diverged")
@@ -192,7 +206,7 @@ class Recovery(Base):
                         await step.do("refund", body("refund"))
                     raise
 
-            return deploy(script, strict=True)
+            return deploy(script)
 
         for _ in range(6):
             is_down, run = dice.random() < 0.3, version(dice.randrange(7))
@@ -236,13 +250,13 @@ class CombinedSteps(Base):
         self.assertEqual([end(run), run.signal("go", 7), end(run)], ["waiting", True, 7])
 
     @unittest.skipIf(sys.version_info < (3, 11), "Python 3.10 has no TaskGroup")
-    def test_failed_step_in_a_task_group_fails_a_strict_run(self):
+    def test_failed_step_in_a_task_group_fails_the_run(self):
         async def script(self, step):
             async with asyncio.TaskGroup() as group:
                 group.create_task(step.wait_for("go"))
                 group.create_task(step.do("a", lambda: fail(Conflict("no"))))
 
-        self.assertEqual(end(deploy(script, strict=True)), "failed")
+        self.assertEqual(end(deploy(script)), "failed")
 
     @patch.object(Objects, "replays_workflows", False)
     def test_resident_run_replays_only_after_a_failed_attempt(self):

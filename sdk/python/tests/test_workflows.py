@@ -11,7 +11,7 @@ from itertools import product
 # isort: off
 from shardloom_testing import Refused, world
 
-from shardloom_guest import Event, Invalid, call, fetch, query, state, timers
+from shardloom_guest import Event, Invalid, aiofetch, call, fetch, query, state, timers
 from shardloom_guest.workflow import Step, StepError, Workflow
 # isort: on
 
@@ -171,6 +171,17 @@ class Steps(Base):
         world.advance(1)
         [step] = run.status()["steps"]
         self.assertEqual((outcome(run), step["attempts"], step["deferrals"]), (("completed", "ok"), 1, 3))
+
+    def test_step_sends_requests_that_it_does_not_await(self):
+        async def notify():
+            await aiofetch.post(URL)
+            await aiofetch.post(URL)
+
+        async def script(self, step):
+            await step.do("notify", lambda: asyncio.create_task(notify()).done())
+
+        world.answers(URL, "sent")
+        self.assertEqual((outcome(started(script))[0], len(world.fetched())), ("completed", 2))
 
     def test_signals_are_taken_in_order_or_time_out(self):
         async def script(self, step):
@@ -341,16 +352,10 @@ class Methods(Base):
 
 
 class Determinism(Base):
-    def assert_fails(self, script, message):
-        run = started(script)
-        status, error = outcome(run)
-        self.assertEqual((status, run.rows()), ("failed", {}))
-        self.assertIn(message, error)
-
-    def assert_stalls(self, script, message):
+    def assert_stalls(self, script, message, code="mistake"):
         run = started(script)
         status = run.status()
-        self.assertEqual((status["stall"]["code"], status["deadLetter"], run.rows()), ("mistake", True, {}))
+        self.assertEqual((status["stall"]["code"], status["deadLetter"], run.rows()), (code, True, {}))
         self.assertIn(message, status["stall"]["message"])
 
     def test_mistakes_cannot_be_caught(self):
@@ -437,13 +442,13 @@ class Determinism(Base):
             return "new"
 
         async def old(self, step):
-            await step.do("old only", lambda: self.state.set("old", True))
+            await step.do("added", lambda: self.state.set("old", True))
             await step.do("changed", lambda: None)
 
         started(new)
         run = workflow(old)
         self.assertIn('the step "changed" is a do in this version', world.advance(60)[-1].text)
-        self.assertEqual((run.status()["deadLetter"], run.rows()), (True, {"old": True}))
+        self.assertEqual((run.status()["deadLetter"], run.rows()), (True, {}))
         self.assertIs(run.status()["stalled"], True)
 
     def test_bug_stalls_a_run_until_a_rollback(self):
@@ -470,7 +475,7 @@ class Determinism(Base):
                 run = started(version(None), {})
                 self.assertEqual((outcome(run), bodies), (("completed", "shipped"), ["pay", "pack"]))
 
-    def test_other_errors_fail_the_run(self):
+    def test_other_errors_stall_the_run(self):
         async def before_any_step(self, step):
             return {}["address"]
 
@@ -480,7 +485,7 @@ class Determinism(Base):
 
         for script, error in [(before_any_step, "Key"), (deliberate, "Value")]:
             world.reset()
-            self.assert_fails(script, f"{error}Error")
+            self.assert_stalls(script, f"{error}Error", "bug")
 
     def test_old_code_ignores_unknown_steps(self):
         async def new(self, step):

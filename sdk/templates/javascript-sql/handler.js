@@ -12,9 +12,6 @@ const MIGRATIONS = [createTodos];
 const todoOf = ({ id, title, done }) => ({ id, title, done: done === 1 });
 
 export default class Todos extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
   sql = database(this, MIGRATIONS);
 
   /** @param {string} title */

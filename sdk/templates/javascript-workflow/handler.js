@@ -3,9 +3,6 @@
 import { Workflow } from "@shardloom/guest/workflow";
 
 export default class Order extends Workflow {
-  // Only a Failure or a failed step fails a run. Other errors stall it until it is resumed.
-  static strict = true;
-
   /**
    * @param {import("@shardloom/guest/workflow").Step<{ approved: boolean }>} step
    * @param {string} item

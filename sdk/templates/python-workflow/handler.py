@@ -3,8 +3,8 @@
 from shardloom_guest.workflow import Step, Workflow
 
 
-# With `strict`, only a Failure or a failed step fails a run. Other errors stall it until it is resumed.
-class Order(Workflow, strict=True):
+# Only a Failure or a failed step fails a run. Other errors stall it until it is resumed.
+class Order(Workflow):
     async def run(self, step: Step, item: str) -> str:
         await step.do("reserve", lambda: self.state.set("reserved", item))
         if not await step.wait_for("approved", timeout="1d"):

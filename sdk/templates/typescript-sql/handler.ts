@@ -9,9 +9,6 @@ import migrations from "./drizzle/migrations.js";
 import { todos } from "./schema.ts";
 
 export default class Todos extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
   private db = drizzle(database(this, migrations));
 
   @call add(title: string) {

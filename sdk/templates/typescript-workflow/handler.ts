@@ -3,9 +3,6 @@
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
 export default class Order extends Workflow {
-  // Only a Failure or a failed step fails a run. Other errors stall it until it is resumed.
-  static strict = true;
-
   async run(step: Step<{ approved: boolean }>, item: string) {
     // A step is retried if it throws. Its result and its writes commit exactly once.
     const reservation = await step.do("reserve", () => {

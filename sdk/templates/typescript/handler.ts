@@ -3,9 +3,6 @@
 import { call, Durable, Invalid, query } from "@shardloom/guest";
 
 export default class Counter extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
   @call add(amount: number) {
     if (!Number.isInteger(amount)) throw new Invalid("the amount must be an integer");
     const count = this.count() + amount;

@@ -4,8 +4,6 @@ import { config, Conflict } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
 export default class Saga extends Workflow {
-  static strict = true;
-
   async run(step: Step) {
     step.compensate("refund", () => this.post("refund", step));
     await step.do("charge", () => this.post("charge", step));

@@ -116,6 +116,7 @@ export function define(Class) {
   const hasInterruptHook = hasSockets && "isInterrupt" in prototype && !methods.has("isInterrupt");
   if (hasInterruptHook && typeOf(prototype.isInterrupt) === "AsyncFunction") throw new TypeError(`${name}.isInterrupt is async, but it runs as a query: remove async`);
   const { strict, protocols } = Object(Class);
+  if (strict === false) throw new TypeError(`${name} sets strict to false, but every class is strict: remove the field`);
   return {
     Class: /** @type {new () => Record<string, Function>} */ (Class),
     name,
@@ -125,7 +126,6 @@ export function define(Class) {
     hasSockets,
     isWorkflow: methods.has("$turn"),
     hasBackground: background,
-    isStrict: strict === true,
     /** @type {string[] | undefined} */
     protocols: protocols === undefined ? undefined : [protocols].flat(),
     hasAuthorize: "authorize" in prototype,

@@ -5,7 +5,7 @@ import { fail } from "../fail.js";
 import { Failed, Invalid } from "../failure.js";
 import { decode, encode } from "../utf8.js";
 import { WAKE, checkFields } from "./definition.js";
-import { frameContent, parseArguments, setStrict, stringify } from "./encoding.js";
+import { expectExactIntegers, frameContent, parseArguments, stringify } from "./encoding.js";
 import { Background, socketsOf } from "./features.js";
 import { Invocation } from "./invocation.js";
 import { watchFields } from "./lost-fields.js";
@@ -35,6 +35,25 @@ export function takeSession(object) {
   throw new TypeError(`new ${name}() is not allowed, because the SDK creates the objects: export the class itself, and use world.object(${name}, key) in tests`);
 }
 
+/** @param {Session} session */
+function construct(session) {
+  constructing = session;
+  try {
+    return new session.definition.Class();
+  } finally {
+    constructing = undefined;
+  }
+}
+
+/**
+ * Constructs the object as the next call would, but without letting it write.
+ *
+ * @param {Session} session
+ */
+function constructAgain({ definition, key, invocation }) {
+  return construct(Object.assign(new Session(definition, key), { invocation, reader: "the check of changed fields" }));
+}
+
 /**
  * Returns the session's object, and constructs it on first use.
  *
@@ -43,18 +62,15 @@ export function takeSession(object) {
 function objectOf(session) {
   if (session.object !== undefined) return session.object;
   const { definition } = session;
-  constructing = session;
-  try {
-    session.object = new definition.Class();
-  } finally {
-    constructing = undefined;
-  }
-  const fields = Object.keys(session.object);
+  const object = (session.object = construct(session));
+  const fields = Object.keys(object);
   if (fields.length > 0) {
     checkFields(definition, fields);
-    if (!definition.settings.resident) watchFields(session, session.object, fields);
+    // Replay gives the fields of a workflow their values again.
+    const isReplayed = definition.isWorkflow && session.invocation?.request.method === "$turn";
+    if (!definition.settings.resident && !isReplayed) watchFields(session, object, fields, () => constructAgain(session));
   }
-  return session.object;
+  return object;
 }
 
 /**
@@ -149,6 +165,22 @@ function invoke(session, invocation, method, values) {
 }
 
 /**
+ * @param {Invocation} invocation
+ * @param {boolean} isQuery
+ * @returns {unknown[]}
+ */
+function argumentsOf(invocation, isQuery) {
+  const { from, request } = invocation;
+  const isInUrl = request.body.length === 0;
+  if (isInUrl && (!isQuery || invocation.search === "")) return [];
+  const text = isInUrl ? (invocation.params.args ?? "") : decode(request.body);
+  const values = parseArguments(text);
+  // A timer or a message has been accepted already, and has no caller that could correct it.
+  if (!from.startsWith("timer") && !from.startsWith("message")) expectExactIntegers(text ?? "");
+  return values;
+}
+
+/**
  * @param {Session} session
  * @param {Invocation} invocation
  * @returns {Reply | Promise<Reply>}
@@ -175,10 +207,7 @@ function runMethod(session, invocation) {
   if (session.definition.hasAuthorize && !/^(timer|message|question)/.test(from)) {
     for (const name of method.authorizedAs) authorize(session, invocation, name);
   }
-  /** @type {unknown[]} */
-  let given = [];
-  if (request.body.length > 0) given = parseArguments(decode(request.body));
-  else if (isQuery && invocation.search !== "") given = parseArguments(invocation.params.args ?? "");
+  const given = argumentsOf(invocation, isQuery);
   const values = method.schemas === undefined ? given : validate(method.name, method.schemas, given);
   if (!(values instanceof Promise)) return withBackground(session, () => invoke(session, invocation, method, values));
   if (isQuery) forbidWaiting(method);
@@ -264,7 +293,6 @@ export function handlerFor(definition) {
     /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
     handle(request) {
       const invocation = new Invocation(request);
-      setStrict(definition.isStrict);
       const previous = resident;
       const session = invocation.isResident && resident?.key === request.key ? resident : new Session(definition, request.key);
       if (invocation.isResident) resident = undefined;

@@ -10,6 +10,9 @@ const UNITS = [
   [/^(w|weeks?)$/, 604_800_000],
 ];
 
+/** Numbers in this range are dates from 2001 to 2286. As durations they would exceed 30 years. */
+const [DATES_START, DATES_END] = [1e12, 1e13];
+
 /** @param {string} text */
 function parse(text) {
   let total = 0;
@@ -29,6 +32,9 @@ function parse(text) {
 export function millisecondsOf(duration, subject) {
   if (typeof duration === "string" && /\d\s*M(?![A-Za-z])/.test(duration)) {
     throw new RangeError(`${subject} is ambiguous, because "M" can mean minutes or months: write "m" for minutes, or use days, got "${duration}"`);
+  }
+  if (typeof duration === "number" && duration >= DATES_START && duration < DATES_END) {
+    throw new RangeError(`${subject} is a duration, but ${duration} looks like a point in time: subtract Date.now(), or pass a Date where one is allowed`);
   }
   const time = typeof duration === "string" ? parse(duration) : duration;
   if (typeof time === "number" && time >= 0 && time <= Number.MAX_SAFE_INTEGER) return Math.round(time);

@@ -1,70 +1,25 @@
 // The JSON encoding of arguments, results, events and state.
 
 import { Invalid } from "../failure.js";
-import { log } from "../log.js";
 import { decode } from "../utf8.js";
 import { findChange, isPlain } from "./plain-values.js";
 
-/** Maximum number of different warnings per instance. */
-const WARNINGS_MAX = 100;
-
-let isStrict = false;
-/** @type {Set<string>} */
-const warnings = /* @__PURE__ */ new Set();
-
-/** @param {boolean} value Whether the running class rejects every value that JSON changes. */
-export const setStrict = (value) => void (isStrict = value);
-
-/** @type {Record<string, string>} */
-const ADVICE = {
-  Date: "convert it with getTime() or toISOString()",
-  Map: "convert it with Object.fromEntries()",
-  Set: "convert it to an array",
-  Promise: "await it",
-  BigInt: "convert it to a number or a string",
-  Uint8Array: "convert it to Base64, or store it with state.setBytes()",
-};
+/** Every integer of up to 15 digits survives parsing. */
+const LONG_DIGITS = /\d{16}/;
+/** A string or a number in JSON text. */
+const LITERAL = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 
 /**
- * Throws if JSON would lose a value or change its type.
+ * Throws if JSON would lose or change a value.
  *
  * @param {unknown} value
  * @param {string} subject
- * @param {string} path
- * @param {unknown[]} parents
  */
-function expectJson(value, subject, path, parents) {
-  let problem;
-  if (typeof value === "number") {
-    if (Number.isFinite(value)) return;
-    problem = `${value}: use a finite number or null`;
-  } else if (value === null || typeof value === "string" || typeof value === "boolean") {
-    return;
-  } else if (value === undefined) {
-    if (path !== "") return;
-    problem = "undefined: use null";
-  } else if (parents.includes(value)) {
-    problem = "a circular reference";
-  } else {
-    const type = Object.prototype.toString.call(value).slice(8, -1);
-    if (type !== "Date" && typeof Object(value).toJSON === "function") return;
-    if (type === "Object" || type === "Array") {
-      parents.push(value);
-      for (const [name, part] of Object.entries(value)) expectJson(part, subject, type === "Array" ? `${path}[${name}]` : `${path}.${name}`, parents);
-      parents.pop();
-      return;
-    }
-    problem = `of type ${type}: ${ADVICE[type] ?? "use plain objects, arrays, strings, numbers, booleans and null"}`;
-  }
-  throw new TypeError(`${subject} must be JSON, but ${path === "" ? "it" : `the value at ${path}`} is ${problem}`);
+function expectJson(value, subject) {
+  const change = findChange(value);
+  if (change === undefined) return;
+  throw new TypeError(`${subject} must be JSON, but ${change.path === "" ? "it" : `the value at ${change.path}`} is ${change.problem}`);
 }
-
-/**
- * Returns whether JSON text could come from a Map, a Set or a promise, from bytes, from NaN, or from a Date.
- *
- * @param {string} text
- */
-const mayBeLossy = (text) => text.includes("{}") || text.includes('{"0":') || text.includes("null") || text.includes('Z"');
 
 /**
  * Serializes a value, and rejects one that would not come back as it was.
@@ -78,20 +33,10 @@ export function stringify(value, subject) {
   try {
     text = JSON.stringify(value);
   } catch (error) {
-    expectJson(value, subject, "", []);
+    expectJson(value, subject);
     throw error;
   }
-  if (text !== undefined && isPlain(value)) return text;
-  if (text === undefined || mayBeLossy(text)) expectJson(value, subject, "", []);
-  // Release 0.1.0 accepted all other values.
-  const change = findChange(value, "");
-  if (change === undefined) return text;
-  const message = `${subject} must be JSON, but ${change.path === "" ? "it" : `the value at ${change.path}`} is ${change.problem}`;
-  if (isStrict) throw new TypeError(message);
-  if (warnings.size < WARNINGS_MAX && !warnings.has(change.problem)) {
-    warnings.add(change.problem);
-    log.warn?.(`${message} (logged once per instance; static strict = true rejects such values)`);
-  }
+  if (text === undefined || !isPlain(value)) expectJson(value, subject);
   return text;
 }
 
@@ -132,6 +77,19 @@ export function parseArguments(text) {
     throw new Invalid(`the arguments must be a JSON array, such as ["text", 1]: ${/** @type {Error} */ (error).message}`);
   }
   return Array.isArray(value) ? value : [value];
+}
+
+/**
+ * Rejects an integer that would be rounded, because two different IDs could then become equal.
+ *
+ * @param {string} text Valid JSON.
+ */
+export function expectExactIntegers(text) {
+  if (!LONG_DIGITS.test(text)) return;
+  for (const [literal] of text.matchAll(LITERAL)) {
+    if (literal.length < 16 || !/^-?\d+$/.test(literal) || String(Number(literal)) === literal) continue;
+    throw new Invalid(`the integer ${literal.slice(0, 40)} would become ${Number(literal)} in JavaScript: send it as a string`);
+  }
 }
 
 /**

@@ -1,9 +1,19 @@
-// Finds the parts of a value that would not come back from JSON as they were. The value must have no cycle outside of `toJSON`.
+// Finds the parts of a value that would not come back from JSON as they were.
 
 const { getPrototypeOf, prototype: OBJECT } = Object;
 
+/** @type {Record<string, string>} */
+const ADVICE = {
+  Date: "convert it with getTime() or toISOString()",
+  Map: "convert it with Object.fromEntries()",
+  Set: "convert it to an array",
+  Promise: "await it",
+  BigInt: "convert it to a number or a string",
+  Uint8Array: "convert it to Base64, or store it with state.setBytes()",
+};
+
 /**
- * The fast check: returns whether a value has only plain objects, arrays and JSON's primitives.
+ * The fast check: returns whether a value has only plain objects, arrays and JSON's primitives. It must have no cycle.
  *
  * @param {unknown} value
  * @returns {boolean}
@@ -34,20 +44,42 @@ function hasMembers(object) {
 }
 
 /**
+ * Describes how JSON would change a value, apart from its parts.
+ *
  * @param {unknown} value
- * @param {string} path
+ * @returns {string | undefined}
+ */
+function problemOf(value) {
+  if (typeof value === "number") return Number.isFinite(value) ? undefined : `${value}: use a finite number or null`;
+  if (value === null || value === undefined || typeof value === "string" || typeof value === "boolean") return undefined;
+  const tag = Object.prototype.toString.call(value).slice(8, -1);
+  if (tag in ADVICE) return `of type ${tag}: ${ADVICE[tag]}`;
+  const type = `of type ${getPrototypeOf(value)?.constructor?.name?.replace(/^_/, "") || "Object"}`;
+  if (value instanceof Error) return `${type}, which loses its message: copy the fields that you need`;
+  if (typeof Object(value).toJSON === "function") return `${type}, which comes back as the result of toJSON(): call that yourself`;
+  if (tag !== "Object" && tag !== "Array") return `of type ${tag}: use plain objects, arrays, strings, numbers, booleans and null`;
+  if (tag === "Object" && hasMembers(value)) return `${type}, which loses its methods and #private fields: copy it to a plain object`;
+  return undefined;
+}
+
+/**
+ * Returns the first part of a value that JSON would lose or change.
+ *
+ * @param {unknown} value
+ * @param {string} [path]
+ * @param {unknown[]} [parents]
  * @returns {{ path: string, problem: string } | undefined}
  */
-export function findChange(value, path) {
-  if (typeof value !== "object" || value === null) return isPlain(value) ? undefined : { path, problem: `a ${typeof value} that JSON omits or changes` };
-  const type = `of type ${getPrototypeOf(value)?.constructor?.name?.replace(/^_/, "") || "Object"}`;
-  if (ArrayBuffer.isView(value)) return { path, problem: `${type}: convert it to Base64, or store it with state.setBytes()` };
-  if (value instanceof Error) return { path, problem: `${type}, which loses its message: copy the fields that you need` };
-  if (typeof Object(value).toJSON === "function") return { path, problem: `${type}, which comes back as the result of toJSON(): call that yourself` };
-  if (!Array.isArray(value) && hasMembers(value)) return { path, problem: `${type}, which loses its methods and #private fields: copy it to a plain object` };
+export function findChange(value, path = "", parents = []) {
+  if (value === undefined && path === "") return { path, problem: "undefined: use null" };
+  const problem = parents.includes(value) ? "a circular reference" : problemOf(value);
+  if (problem !== undefined) return { path, problem };
+  if (typeof value !== "object" || value === null) return undefined;
+  parents.push(value);
   for (const [name, part] of Object.entries(value)) {
-    const change = findChange(part, Array.isArray(value) ? `${path}[${name}]` : `${path}.${name}`);
+    const change = findChange(part, Array.isArray(value) ? `${path}[${name}]` : `${path}.${name}`, parents);
     if (change !== undefined) return change;
   }
+  parents.pop();
   return undefined;
 }

@@ -156,7 +156,7 @@ type Reserved =
  */
 export abstract class Durable<Events extends object = Record<string, unknown>, Hidden extends string = never> {
   static settings?: Settings;
-  /** Rejects every value that JSON would change, instead of warning. In a workflow, also stalls on every unexpected error. */
+  /** @deprecated Every class is strict, and `false` fails the build. */
   static strict?: boolean;
   /** The WebSocket subprotocols that the class speaks. By default, it selects the client's first. */
   static protocols?: readonly string[];

@@ -1,7 +1,10 @@
 // One attempt of a step's body, and the decision what happens to the step after it.
 
+import { currentCall, whenIdle } from "../call.js";
+import { elapsed } from "../clock.js";
 import { context } from "../context.js";
 import { isHostError } from "../host-errors.js";
+import { RequestQueue } from "../request-queue.js";
 import { discard } from "../transaction.js";
 import { clearTimeout, setTimeout } from "../web/timeouts.js";
 import { causeOf, chainOf, errorText, isPermanent, logFailure } from "./errors.js";
@@ -48,7 +51,7 @@ export class Attempt {
   async run() {
     let isEncoding = false;
     try {
-      const result = await this.#withTimeout();
+      const result = await this.#complete();
       if (!this.isOpen) return undefined;
       isEncoding = true;
       // No code reads the result of a compensation.
@@ -79,14 +82,30 @@ export class Attempt {
     }
   }
 
-  #withTimeout() {
-    const result = this.#start();
-    if (typeof Object(result).then !== "function") return result;
-    const { timeout } = this.#body.policy;
+  /** Runs the body, and waits for the requests that it has not awaited. The end of the turn would cancel them. */
+  async #complete() {
+    const deadline = elapsed() + this.#body.policy.timeout;
+    let result = this.#start();
+    if (typeof Object(result).then === "function") result = await this.#awaitUntil(deadline, result);
+    const call = currentCall();
+    for (;;) {
+      await whenIdle();
+      const requests = call && RequestQueue.of(call).unanswered;
+      if (!requests?.size || !this.isOpen) return result;
+      await this.#awaitUntil(deadline, Promise.allSettled(requests));
+    }
+  }
+
+  /**
+   * @param {number} deadline On the instance's clock.
+   * @param {unknown} promise
+   */
+  #awaitUntil(deadline, promise) {
     return new Promise((resolve, reject) => {
-      const id = setTimeout(() => reject(Object.assign(new Error(`the attempt timed out after ${timeout} ms`), { name: "TimeoutError" })), timeout);
+      const expire = () => reject(Object.assign(new Error(`the attempt timed out after ${this.#body.policy.timeout} ms`), { name: "TimeoutError" }));
+      const id = setTimeout(expire, Math.ceil(deadline - elapsed()));
       id.isDeadline = true;
-      Promise.resolve(result).then(resolve, reject).then(() => clearTimeout(id));
+      Promise.resolve(promise).then(resolve, reject).then(() => clearTimeout(id));
     });
   }
 
@@ -115,7 +134,7 @@ export class Attempt {
     const message = `step "${step.name}" failed ${attempts} time(s): ${step.error}`;
     if (step.kind === "compensation") return void stallStep(step, { code: "compensation", message });
     if (!isDecision && chain.some(isHostError)) return void stallStep(step, { code: "host", message });
-    if (!isDecision && this.#session.definition.isStrict && !hasOwnRetries) return void stallStep(step, { code: "retries", message });
+    if (!isDecision && !hasOwnRetries) return void stallStep(step, { code: "retries", message });
     Object.assign(step, { code: isDecision ? Object(error).tag : "retries", cause: causeOf(error) });
     return "failed";
   }

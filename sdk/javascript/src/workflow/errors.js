@@ -77,13 +77,6 @@ export function isPermanent(error) {
 }
 
 /**
- * Returns whether an error is of a type that the language throws for a mistake in the code.
- *
- * @param {unknown} error
- */
-export const isBug = (error) => error instanceof TypeError || error instanceof ReferenceError;
-
-/**
  * Returns an error and its causes. API clients wrap the host's errors in their own.
  *
  * @param {unknown} error

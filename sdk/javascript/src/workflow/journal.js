@@ -7,7 +7,7 @@ import * as signals from "./signals.js";
 
 /** @typedef {import("./types.js").Stall} Stall */
 /** @typedef {import("./types.js").StepStatus & { order?: number, rowCount?: number, earlierAttempts?: number, extended?: boolean }} StepRecord */
-/** @typedef {{ stepIndex?: number, pending?: number[], completions?: number, hasStalled?: boolean, skipUnreached?: boolean }} RunProgress */
+/** @typedef {{ stepIndex?: number, pending?: number[], completions?: number, skipUnreached?: boolean }} RunProgress */
 /** @typedef {Omit<import("./types.js").RunSummary, "step" | "result" | "stall"> & RunProgress & { stall?: Stall & { at?: number } }} RunRecord */
 
 /** The name of the timer, and the prefix of all rows. */
@@ -21,7 +21,7 @@ const RESULT = `${PREFIX}/result`;
 const STEPS = `${PREFIX}/step/`;
 const OUTPUTS = `${PREFIX}/output/`;
 const INDEX_DIGITS = 4;
-/** The fields of a run's row that its status omits. */
+/** The fields of a run's row that its status omits. Only older libraries write `hasStalled`. */
 const PROGRESS_FIELDS = ["stepIndex", "pending", "completions", "hasStalled", "skipUnreached"];
 
 /** @param {number} index */

@@ -52,7 +52,6 @@ const waitsOnOtherVersion = (run) => (run.status === "waiting" || run.status ===
  */
 export function resume(run, skipUnreached) {
   const [steps, isStalled] = [journal.readSteps(), journal.isStalled(run)];
-  const hasStalled = isStalled || run.status === "failed";
   const hasCompensated = steps.some((step) => step.kind === "compensation" && journal.hasStarted(step));
   if (run.status === "failed" && !(isStalled && (hasCompensated || skipUnreached))) reopen(run, steps);
   else if (!isStalled && !waitsOnOtherVersion(run)) return false;
@@ -65,7 +64,7 @@ export function resume(run, skipUnreached) {
     }
   }
   delete run.stall;
-  journal.writeRun(Object.assign(run, hasStalled && { hasStalled }, skipUnreached && { skipUnreached }));
+  journal.writeRun(Object.assign(run, skipUnreached && { skipUnreached }));
   journal.scheduleTurn(run, Date.now());
   return true;
 }

@@ -6,7 +6,7 @@ import { place } from "../place.js";
 import { pendingTimeouts } from "../web/timeouts.js";
 import { Attempt, stallStep } from "./attempt.js";
 import { sendCall } from "./calls.js";
-import { StepError, errorText, isBug, isRejection, logFailure } from "./errors.js";
+import { StepError, errorText, isRejection, logFailure } from "./errors.js";
 import * as journal from "./journal.js";
 import { SIGNAL_GRACE_MS, STARTS_PER_TURN_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
 import { labelOf } from "./replay.js";
@@ -103,8 +103,8 @@ export class Turn {
     const bug = (lost ?? unreached) && this.#findNewError();
     if (bug) return bug;
     if (lost) return stall("diverged", `${labelOf(lost)} is due, but this version does not register it. Deploy one that does, if need be with an empty body`);
-    if (unreached && !this.#skipsUnreached) return this.#divergence(unreached);
-    this.#skipUnreached();
+    const divergence = this.#checkJournal();
+    if (divergence !== undefined) return divergence;
     const next = replay.compensations.filter(({ row }) => row !== undefined && !journal.isFinished(row)).slice(-1);
     if (next.length === 0) return { isCompensated: true };
     return this.#findStalledStep(next) ?? this.#advanceBodies(/** @type {StartedStep[]} */ (next));
@@ -122,14 +122,11 @@ export class Turn {
    * @returns {Outcome}
    */
   #endWithError(error) {
-    const isDecision = error instanceof Failure || error instanceof StepError;
-    if (!isDecision && (this.#session.definition.isStrict || (isBug(error) && this.#replay.rows.length > 0))) {
+    if (!(error instanceof Failure || error instanceof StepError)) {
       if (this.#run.stall === undefined) logFailure(`a turn of ${JSON.stringify(this.#session.key)}`, error);
       return stall("bug", `run threw ${errorText(error)}`);
     }
-    // Only an operator's override marks rows here, because a resume must reach them.
-    if (this.#skipsUnreached) this.#skipUnreached();
-    return this.#findDivergence() ?? { error };
+    return this.#checkJournal() ?? { error };
   }
 
   /**
@@ -169,20 +166,16 @@ export class Turn {
     return found && { stall: found };
   }
 
-  /** The journal check. Returns a stall, or else marks the unreached rows as skipped. */
+  /** Returns a stall if replay has not reached a stored step, unless an operator has chosen to skip such steps. */
   #checkJournal() {
-    const divergence = this.#findDivergence();
-    if (divergence === undefined) this.#skipUnreached();
-    return divergence;
-  }
-
-  #findDivergence() {
-    const { unreached, rows } = this.#replay;
-    if (unreached.size === 0 || this.#skipsUnreached) return undefined;
-    const requiresAll = this.#session.definition.isStrict || this.#run.hasStalled;
-    const firstRequired = requiresAll ? 0 : Math.min(...rows.filter(({ status }) => status === "failed").map(journal.firstIndexAfter));
-    const missing = [...unreached].find(({ index }) => index >= firstRequired);
-    return missing && this.#divergence(missing);
+    const { unreached } = this.#replay;
+    const [first] = unreached;
+    if (first === undefined) return undefined;
+    if (!this.#skipsUnreached) return this.#divergence(first);
+    this.#warn(`continues without reaching ${unreached.size} stored step(s), such as ${labelOf(first)}`);
+    for (const row of unreached) this.#write(Object.assign(row, { skipped: true }));
+    unreached.clear();
+    return undefined;
   }
 
   /** @param {StepRecord} missing */
@@ -191,14 +184,6 @@ export class Turn {
     const { end } = this.#replay;
     const cause = end && "error" in end ? `, because run threw ${errorText(end.error)}` : "";
     return stall("diverged", `the journal has ${labelOf(missing)}, but this version does not reach it${cause}. ${advice}`);
-  }
-
-  #skipUnreached() {
-    const { unreached } = this.#replay;
-    const [first] = unreached;
-    if (first !== undefined) this.#warn(`continues without reaching ${unreached.size} stored step(s), such as ${labelOf(first)}`);
-    for (const row of unreached) this.#write(Object.assign(row, { skipped: true }));
-    unreached.clear();
   }
 
   /**
@@ -373,7 +358,7 @@ export class Turn {
     const [run, { version }] = [this.#run, place()];
     const isKnown = run.stall?.code === code && run.version === version;
     if (isKnown && !this.#hasWritten) throw new Failed(`${message}. Fix the cause, and run \`shardloom workflow resume\``);
-    journal.writeRun(Object.assign(run, { stall: { code, message: errorText(message) }, hasStalled: true, version }));
+    journal.writeRun(Object.assign(run, { stall: { code, message: errorText(message) }, version }));
     journal.scheduleTurn(run, 0);
     this.#session.current().outcome = "stalled";
     return message;

@@ -3,7 +3,7 @@
 import { type AnyDurable, Durable, type Duration, type MethodName, type StandardSchema } from "../class/types.js";
 
 export interface StepOptions {
-  /** The number of attempts after the first. The default is 5, and `Infinity` is allowed. Under `strict`, setting it lets the step fail instead of stalling. */
+  /** The number of attempts after the first. The default is 5, and `Infinity` is allowed. Setting it lets the step fail instead of stalling. */
   retries?: number;
   /** The delay before the first retry, which doubles for each further one. The default is 1 second. */
   backoff?: Duration;

@@ -18,7 +18,7 @@ from .errors import cause_of, chain_of, check_size, describe, trace
 from .journal import now_ms
 from .replay import Replay, StepBody
 from .rows import StepStatus
-from .tasks import abandon_tasks, pending_timeouts
+from .tasks import abandon_tasks, finish_requests, pending_timeouts
 
 #: Attempts of a step that are not counted because the node had no free connection. A limit ends the step.
 DEFERRALS_MAX = 20
@@ -31,7 +31,6 @@ class Attempt:
     #: It must be committed as `running`.
     row: StepStatus
     body: StepBody
-    is_strict: bool
 
     def run(self) -> None:
         """Runs the body, and stores the step as completed, failed, retrying or stalled."""
@@ -80,6 +79,8 @@ class Attempt:
             result = self.body.run()
             if inspect.isawaitable(result):
                 result = await result
+            # The body's other tasks are abandoned after this, so a request of theirs would be lost.
+            await finish_requests(self.replay.loop)
             store_socket_data(self.context)
             # Otherwise the host would fail the whole turn, and the attempt would not count.
             if Call.current and Call.current.sql_session:
@@ -113,7 +114,7 @@ class Attempt:
             self._stall("compensation", message)
         elif not is_final and any(map(is_host_error, chain_of(error))):
             self._stall("host", message)
-        elif not is_final and self.is_strict and not body.has_own_retries:
+        elif not is_final and not body.has_own_retries:
             self._stall("retries", message)
         else:
             row["code"], row["cause"] = code_of(error) if is_final else "retries", cause_of(error)

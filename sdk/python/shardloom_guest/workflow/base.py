@@ -6,7 +6,7 @@ import inspect
 import uuid
 from collections.abc import Callable, Mapping
 from datetime import timedelta
-from typing import Any, ClassVar, ParamSpec, Protocol, cast
+from typing import Any, ClassVar, Literal, ParamSpec, Protocol, cast
 
 from .. import state, timers
 from ..classes.codec import decode, encode
@@ -66,7 +66,6 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
     _shardloom_reserved_prefix = TIMER
     _shardloom_retention_ms: ClassVar[int | None] = None
     _shardloom_signals: ClassVar[Mapping[str, Converter] | None] = None
-    _shardloom_is_strict: ClassVar[bool] = False
     _shardloom_early_signals_ms: ClassVar[int] = 0
     _shardloom_run: ClassVar[Signature]
     #: A resident object continues it in the next turn.
@@ -77,7 +76,7 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         *,
         retention: Duration | None = None,
         signals: Mapping[str, Any] | None = None,
-        strict: bool | None = None,
+        strict: Literal[True] = True,
         early_signals: Duration | None = None,
         resident: bool | None = None,
         timeout: Duration | None = None,
@@ -87,19 +86,19 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         """`retention` erases a run that long after it has finished. By default, it stays.
 
         `signals` maps each signal's name to its type. `signal` then rejects other names and values.
-        `early_signals` keeps signals for that long before `start`. With `strict`, only a `Failure` or a
-        StepError fails a run, and other errors stall it. `resident` continues `run` instead of replaying it.
+        `early_signals` keeps signals for that long before `start`. `resident` continues `run` instead of
+        replaying it. `strict` has no effect.
         """
         duration = (str, int, float, timedelta)
-        keywords: dict[str, Any] = dict(retention=duration, early_signals=duration, signals=dict, strict=bool)
+        keywords: dict[str, Any] = dict(retention=duration, early_signals=duration, signals=dict)
         for name, kinds in keywords.items():
             if isinstance(vars(cls).get(name), kinds):
                 raise TypeError(
                     f"`{name}` is a class keyword: write `class {cls.__name__}(Workflow, {name}=...)`"
                 )
         super().__init_subclass__(resident=resident, timeout=timeout, limits=limits, **unknown)
-        if strict is not None:
-            cls._shardloom_is_strict = strict
+        if not strict:
+            raise TypeError(f"{cls.__name__} sets strict=False, but every workflow is strict: remove it")
         if early_signals is not None:
             cls._shardloom_early_signals_ms = duration_ms(early_signals, "early_signals")
         if retention is not None:
@@ -223,7 +222,7 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
             replay.start(lambda: self.run(step, *args, **kwargs))
         can_continue = False
         try:
-            reason = Turn(context, replay, self._shardloom_is_strict, signature.write_result).execute()
+            reason = Turn(context, replay, signature.write_result).execute()
             can_continue = not context.is_stale and bool(context.current("a turn").header(RESIDENT_HEADER))
             return reason
         finally:

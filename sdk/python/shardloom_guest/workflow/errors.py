@@ -11,10 +11,6 @@ ERROR_CHARS_MAX = 2000
 #: Bytes of JSON in the input, a step's result or the run's result. Each replay parses them again.
 VALUE_BYTES_MAX = 1 << 20
 
-#: Errors that Python raises for a mistake in the code. They stall a run that has steps, because a deploy can
-#: fix them, and a new run would repeat those steps.
-BUGS = (AttributeError, ImportError, LookupError, NameError, TypeError)
-
 
 class StepError(Exception):
     """A step has failed for good. Unless `run` catches this, the run fails."""

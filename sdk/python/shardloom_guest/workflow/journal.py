@@ -23,7 +23,7 @@ TURN_METHOD = "$turn"
 COMPENSATE_METHOD = "$compensate"
 STATUS_EVENT = "status"
 
-#: The fields of a run's row that its status omits.
+#: The fields of a run's row that its status omits. Only older libraries write `hasStalled`.
 PROGRESS_FIELDS = ("stepIndex", "pending", "completions", "hasStalled", "skipUnreached")
 
 

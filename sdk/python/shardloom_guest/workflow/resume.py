@@ -14,7 +14,6 @@ from .rows import StepStatus, first_index_after, has_started, remove_fields, sta
 def resume(journal: Journal, skip_unreached: bool) -> bool:
     """Returns false if the run needs no resume."""
     run, is_stalled = journal.run, journal.is_stalled
-    has_stalled = is_stalled or run["status"] == "failed"
     # Such a run may wait for the wrong signal, or have steps that this version lacks.
     is_idle = run["status"] in ("waiting", "sleeping")
     waits_on_other_version = is_idle and run.get("version") != place().version
@@ -33,8 +32,6 @@ def resume(journal: Journal, skip_unreached: bool) -> bool:
             del row["wakeAt"]
             journal.write_step(row)
     run.pop("stall", None)
-    if has_stalled:
-        run["hasStalled"] = True
     if skip_unreached:
         run["skipUnreached"] = True
     journal.write_run()

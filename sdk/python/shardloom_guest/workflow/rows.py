@@ -82,7 +82,6 @@ class RunRow(_RunFields, total=False):
     version: int
     pending: list[int]
     completions: int
-    hasStalled: bool
     skipUnreached: bool
 
 

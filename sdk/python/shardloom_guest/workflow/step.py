@@ -118,7 +118,7 @@ class Step:
         `Failure` or the last retry, this raises StepError. The result is converted to `type`, which
         defaults to the body's return annotation. `timeout` can stop a body only at an `await`.
 
-        Under `strict`, the last retry stalls the run instead, unless `retries` is given.
+        The last retry stalls the run instead, unless `retries` is given.
         """
         annotation = _return_annotation(body) if type is None else type
         convert, subject = converter(annotation), f'the result of the step "{name}"'

@@ -45,6 +45,15 @@ def run_until_idle(loop: Any) -> None:
         loop.run_forever()
 
 
+async def finish_requests(loop: Any) -> None:
+    """Waits until no other task can run, or is waiting for the network."""
+    while loop._ready or loop.selector.pollables:
+        if loop._ready:
+            await asyncio.sleep(0)
+        else:
+            await asyncio.wait(loop.selector.pollables, return_when=asyncio.FIRST_COMPLETED)
+
+
 def close_loop(loop: asyncio.AbstractEventLoop) -> None:
     """Abandons the remaining tasks."""
     # Without a running loop and task, asyncio's functions would raise instead of suspending, and a retry loop

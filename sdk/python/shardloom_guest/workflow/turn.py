@@ -19,10 +19,10 @@ from ..where import place
 from . import signals
 from .attempt import Attempt
 from .calls import send_call
-from .errors import BUGS, StepError, check_size, describe, shorten, trace
+from .errors import StepError, check_size, describe, shorten, trace
 from .journal import now_ms
 from .replay import Replay, StepRequest
-from .rows import FINISHED, StepStatus, first_index_after, remove_fields, stall_of
+from .rows import FINISHED, StepStatus, remove_fields, stall_of
 from .tasks import pending_timeouts, running_loop
 
 #: Steps that one turn starts, and sleeps and waits that it completes. Their writes must fit in a transaction.
@@ -54,14 +54,11 @@ class _End:
 
 
 class Turn:
-    def __init__(
-        self, context: Context, replay: Replay, is_strict: bool, encode_result: Callable[[Any], bytes]
-    ) -> None:
+    def __init__(self, context: Context, replay: Replay, encode_result: Callable[[Any], bytes]) -> None:
         self._context = context
         self._replay = replay
         self._journal = replay.journal
         self._run = replay.journal.run
-        self._is_strict = is_strict
         self._encode_result = encode_result
         self._is_compensating = "compensating" in self._run
         self._skips_unreached = self._run.pop("skipUnreached", False)
@@ -120,7 +117,6 @@ class Turn:
         self._check_awaits(pending)
         _check_steps(pending)
         self._check_journal()
-        self._skip_unreached()
         self._store_markers()
         for step in [step for step in pending if step.needs_start]:
             if self._starts == STARTS_PER_TURN_MAX:
@@ -149,9 +145,7 @@ class Turn:
                 f'the compensation "{lost[0]["name"]}" is due, but this version does not register it. '
                 "Deploy one that does, if need be with an empty body",
             )
-        if replay.unreached and not self._skips_unreached:
-            raise _divergence(next(iter(replay.unreached.values())))
-        self._skip_unreached()
+        self._check_journal()
         _check_steps(due[-1:])
         return self._advance_bodies(due[-1:]) if due else _End()
 
@@ -167,14 +161,10 @@ class Turn:
         # A TaskGroup wraps the error of its step. Python 3.10 has neither class.
         while isinstance(error, getattr(builtins, "ExceptionGroup", ())) and len(error.args[1]) == 1:
             error = error.args[1][0]
-        is_bug = self._is_strict or (isinstance(error, BUGS) and self._journal.steps)
-        if is_bug and not isinstance(error, (Failure, StepError)):
+        if not isinstance(error, (Failure, StepError)):
             if "stall" not in self._run:
                 log.warn(f"a turn failed: {trace(error)}")
             raise _Stall("bug", f"run raised {describe(error)}")
-        # Only an operator's override marks rows here, because a resume must reach them.
-        if self._skips_unreached:
-            self._skip_unreached()
         try:
             self._check_journal()
         except _Stall as stall:
@@ -190,7 +180,6 @@ class Turn:
         except TypeError as error:
             raise _Stall("mistake", describe(error)) from None
         self._check_journal()
-        self._skip_unreached()
         if unfinished := [step.name for step in pending if step.body]:
             log.warn(f'run returned before the step "{unfinished[0]}" finished, which is cancelled')
         return _End(data)
@@ -203,18 +192,13 @@ class Turn:
             raise _Stall("mistake", f'"{later[0]}" started without awaiting "{rest[0].name}": {AWAIT_ADVICE}')
 
     def _check_journal(self) -> None:
-        if not self._replay.unreached or self._skips_unreached:
+        """Stalls if replay has not reached a stored step, unless an operator has chosen to skip it."""
+        rows = list(self._replay.unreached.values())
+        if not rows:
             return
-        after_failures = [first_index_after(row) for row in self._journal.steps if row["status"] == "failed"]
-        requires_all = self._is_strict or "hasStalled" in self._run
-        first_required = 0 if requires_all else min(after_failures, default=math.inf)
-        for index, row in self._replay.unreached.items():
-            if index >= first_required:
-                raise _divergence(row)
-
-    def _skip_unreached(self) -> None:
-        if rows := list(self._replay.unreached.values()):
-            log.warn(f'the run continues without {len(rows)} stored step(s), such as "{rows[0]["name"]}"')
+        if not self._skips_unreached:
+            raise _divergence(rows[0])
+        log.warn(f'the run continues without {len(rows)} stored step(s), such as "{rows[0]["name"]}"')
         for row in rows:
             row["skipped"] = True
             self._journal.write_step(row)
@@ -299,7 +283,7 @@ class Turn:
             if row["status"] == "running" and self._journal.has_written:
                 return _Suspension(pending)
             if row["status"] == "running":
-                Attempt(self._context, self._replay, row, body, self._is_strict).run()
+                Attempt(self._context, self._replay, row, body).run()
                 self._extend_waits(pending)
                 self._journal.has_written = True
                 return None
@@ -340,7 +324,7 @@ class Turn:
         if is_known and not self._journal.has_written:
             raise Failed(f"{message}. Fix the cause, and run `shardloom workflow resume`")
         run["stall"] = {"code": stall.code, "message": message}
-        run["hasStalled"], run["version"] = True, version
+        run["version"] = version
         self._journal.write_run()
         self._journal.schedule(0)
         self._context.outcome = "stalled"

@@ -5,9 +5,6 @@ import { Durable, Invalid, query } from "@shardloom/guest";
 /** @typedef {import("@shardloom/guest").Socket<string>} Socket */
 
 export default class Room extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
   /**
    * Returns the socket's first message.
    *

@@ -11,9 +11,6 @@ const ATTEMPTS_MAX = 10;
 const SESSION_ROOMS_MAX = 100;
 
 export default class Account extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
   @call register(password: PasswordHash): void {
     if (this.state.has("password")) throw new Conflict("This name is taken.");
     this.state.set("password", password);

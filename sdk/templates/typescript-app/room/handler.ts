@@ -18,9 +18,6 @@ interface Member {
 }
 
 export default class Room extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
   // The result is the socket's first message.
   onConnect(socket: Socket<Member>): Line[] {
     const user = this.caller?.match(/^gateway:[^/]+\/(.+)$/)?.[1];

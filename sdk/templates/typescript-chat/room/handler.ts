@@ -8,9 +8,6 @@ interface Line {
 }
 
 export default class Room extends Durable {
-  // Reject values that JSON would change.
-  static strict = true;
-
   // The result is the socket's first message.
   onConnect(socket: Socket<string>) {
     socket.data = socket.params.name || "guest";
