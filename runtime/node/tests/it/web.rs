@@ -47,6 +47,19 @@ async fn request_runs_on_key_owner() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn body_without_a_type_is_plain_text() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    for bodies in ["whole", "streamed"] {
+        deploy(&client, "web-faulty", json!({ "http": { "key_from": "path:1", "bodies": bodies } })).await;
+        let reply = client.send("GET", "/w/web-faulty/seen", &[("x-name", "<script>")], b"").await;
+        assert!(reply.text().contains("<script>"), "{reply:?}");
+        assert_eq!(reply.header("content-type"), "text/plain; charset=utf-8");
+        assert_eq!(reply.header("x-content-type-options"), "nosniff");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn key_comes_from_configured_source() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
