@@ -1,9 +1,9 @@
 // Workflows whose behavior depends on the real engine or node. The input selects one.
 
-import { call, config, query } from "@shardloom/guest";
+import { call, config, Failed, query } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout" | "ask" | "count" | "steps" | "overlap" | "typo";
+type Case = "retry" | "timeout" | "request" | "race" | "spin" | "changed" | "replay" | "pause" | "raceTimeout" | "ask" | "count" | "steps" | "overlap" | "typo" | "fail";
 
 console.log("top-level code can log");
 
@@ -31,6 +31,10 @@ export default class Cases extends Workflow {
 
   private overlap(step: Step, url: string) {
     return Promise.all([step.waitFor("go", { timeout: "3s" }), this.count(step, url)]);
+  }
+
+  private fail(): never {
+    throw new Failed("declined");
   }
 
   private typo(step: Step) {

@@ -119,7 +119,7 @@ describe("a workflow on a node", { timeout: 600_000 }, () => {
 
   it("counts each failed run as an error of its version", async () => {
     await node.cluster.command("deploy", component, "--name", "failing");
-    for (const key of "abc") await reached(await start("no such case", key, "failing"), "failed");
+    for (const key of "abc") await reached(await start("fail", key, "failing"), "failed");
     await until("three errors", async () => JSON.parse(await node.cluster.command("workloads", "failing", "--json")).versions[0].errors === 3);
   });
 
