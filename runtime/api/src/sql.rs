@@ -64,6 +64,9 @@ pub struct SqlRequest {
     /// Whether the statement may change the database.
     #[serde(default)]
     pub write: bool,
+    /// Whether to use the database as it is stored, without first applying its pending migrations.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub skip_migrations: bool,
     /// The time limit of the statement, in milliseconds. Defaults to 10,000, and is at most 120,000.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub timeout_ms: Option<u32>,
