@@ -25,3 +25,4 @@ pub mod routes;
 mod serve;
 pub(crate) mod startup;
 pub mod table;
+mod undeployed_host;

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use axum::Router;
+use axum::extract::{Request, State};
 use axum::http::Uri;
+use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use shardloom_api as api;
 
@@ -15,9 +17,9 @@ use super::admin_api::{
 use super::auth::PublicPaths;
 use super::calls::live::queries;
 use super::calls::{self, gateway, login, messages};
-use super::dashboard;
 use super::middleware::IngressService;
 use super::table::RouteTable;
+use super::{dashboard, undeployed_host};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -37,6 +39,7 @@ pub fn for_clients(server: &Arc<NodeServer>) -> IngressService {
     );
     // Dashboard files, which are not API endpoints.
     let api = api.route("/", get(dashboard::redirect)).route("/page/{name}", get(dashboard::redirect));
+    let api = api.fallback(unknown_client_route);
     IngressService::new(Arc::clone(server), api.with_state(Arc::clone(server)), admin, public_paths)
 }
 
@@ -187,6 +190,14 @@ fn add_backup_routes(table: RouteTable) -> RouteTable {
 async fn unknown_route(uri: Uri) -> Problem {
     let path: String = uri.path().chars().take(200).collect();
     Problem::new(Code::UnknownRoute, format!("no such path: {path}"))
+}
+
+async fn unknown_client_route(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
+    let page = undeployed_host::page(&server.cluster.view(), &request);
+    match page {
+        Some(page) => page,
+        None => unknown_route(request.into_parts().0.uri).await.into_response(),
+    }
 }
 
 async fn method_not_allowed(uri: Uri) -> Problem {

@@ -18,8 +18,8 @@ use tower::{Service, service_fn};
 use super::auth::{PublicPaths, require_role};
 use super::calls::{conformance, headers};
 use super::connection::ViaTls;
-use super::forwarded;
 use super::hosts::{WEB_PREFIX, authority_of, host_of};
+use super::{forwarded, undeployed_host};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::admin_address::RequestOrigin;
@@ -102,14 +102,16 @@ async fn call_api(api: &mut Router, request: Request) -> Response {
 /// Handles dashboard paths on the client address. Browsers are redirected to the admin address. Clients that
 /// do not accept HTML, such as load balancers, get a line of text.
 pub(super) async fn redirect(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
+    if let Some(page) = undeployed_host::page(&server.cluster.view(), &request) {
+        return page;
+    }
     let headers = request.headers();
     let scheme = if request.extensions().get::<ViaTls>().is_some() { "https" } else { "http" };
     let by_proxy = forwarded::NAMES.iter().any(|name| headers.contains_key(*name));
     let authority = authority_of(&request);
     let arrival = authority.map(|authority| RequestOrigin { authority, scheme, is_proxied: by_proxy });
     let admin_url = arrival.and_then(|arrival| server.admin.url_for(arrival));
-    let accept_values = headers.get_all(header::ACCEPT).iter().filter_map(|value| value.to_str().ok());
-    let is_browser = accept_values.into_iter().any(|accept_values| accept_values.contains("text/html"));
+    let is_browser = undeployed_host::accepts_html(headers);
     let path = request.uri().path();
     let mut response = match admin_url {
         Some(admin_url) if is_browser => Redirect::temporary(&format!("{admin_url}{path}")).into_response(),
