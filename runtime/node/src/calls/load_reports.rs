@@ -1,4 +1,4 @@
-//! Reports the load of the shards that this node owns, for weighers and operators.
+//! Reports the load of this node's shards and gateways, for weighers and operators.
 
 use std::collections::BTreeMap;
 
@@ -17,6 +17,7 @@ use crate::view::View;
 pub struct LoadReporter<'a> {
     pub cluster: &'a ClusterClient,
     pub slots: Option<&'a ShardSlots>,
+    pub gateways: &'a LoadCounter,
     pub view: &'a View,
 }
 
@@ -66,6 +67,12 @@ impl LoadReporter<'_> {
                 if keys.len() > 2 * request.keys_max as usize {
                     keep_busiest_keys(&mut keys, request.keys_max);
                 }
+            }
+        }
+        for (name, rates) in self.gateways.workloads() {
+            if request.shard.is_none() && is_selected(&name) {
+                let no_state = ShardSize { shard: ShardId(0), bytes: 0 };
+                add_workload(&mut workloads, WorkloadReport { name, rates, state_bytes: 0 }, no_state);
             }
         }
         keep_busiest_shards(&mut shards, request.shards_max);

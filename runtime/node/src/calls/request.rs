@@ -173,6 +173,20 @@ impl CallKind {
         }
     }
 
+    /// Returns whether the call counts in the workload's statistics. An operator's statements and edits do
+    /// not, and a message counts when it runs, not when it is stored.
+    pub fn is_application_call(&self) -> bool {
+        match self {
+            CallKind::Admin
+            | CallKind::Call
+            | CallKind::Query(_)
+            | CallKind::Socket(_)
+            | CallKind::SocketsClosed(_) => true,
+            CallKind::Timer(command) => command.act == TimerAction::Fire && self.cause().is_some(),
+            _ => false,
+        }
+    }
+
     /// Returns whether the call only enqueues messages. Such a call needs no guest and waits for no other
     /// call of the key.
     pub fn is_enqueue(&self) -> bool {

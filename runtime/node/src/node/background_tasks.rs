@@ -16,6 +16,7 @@ use std::time::Duration;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
 use crate::admission;
+use crate::calls::records::load_meter::SampleWindow;
 use crate::calls::records::loads::SAMPLE_INTERVAL;
 use crate::objects::{erasure_notices, history, live, messages, timers};
 use crate::operate::components::{preload, readiness, unused};
@@ -105,12 +106,16 @@ async fn sample_loads(server: &NodeServer) {
     let mut last = Instant::now();
     loop {
         ticks.tick().await;
+        let view = server.cluster.view();
         if let Some(slots) = server.router.started_slots() {
-            let view = server.cluster.view();
             slots.sample_loads(&view, last.elapsed());
             slots.release_instances(&view);
         }
-        server.gateways.prune(&server.cluster.view());
+        server
+            .gateways
+            .load
+            .sample(SampleWindow::new(last.elapsed()), |name| view.workloads.contains_key(name));
+        server.gateways.prune(&view);
         last = Instant::now();
     }
 }

@@ -17,7 +17,7 @@ use crate::view::View;
 /// The load of the cluster, or of the part that a request selects.
 #[derive(Debug, Default)]
 pub struct ClusterLoad {
-    /// The total of each node that replied.
+    /// The total of each owner that replied, without its gateways, which no plan can move.
     pub nodes: BTreeMap<NodeId, LoadRates>,
     /// Each workload's total, and its size on its fullest shard.
     pub workloads: BTreeMap<String, (WorkloadReport, ShardSize)>,
@@ -29,7 +29,7 @@ pub struct ClusterLoad {
     pub missing_nodes: Vec<NodeId>,
 }
 
-/// Merges the summaries of the owners that reply within `timeout`. A key belongs to one shard, so the busiest
+/// Merges the summaries of the nodes that reply within `timeout`. A key belongs to one shard, so the busiest
 /// keys of the cluster are among the busiest keys of its nodes.
 pub async fn collect(
     server: &NodeServer,
@@ -41,13 +41,18 @@ pub async fn collect(
         Some(shard) => view.map.owner(shard) == Some(*node),
         None => view.map.owned(*node) > 0,
     };
-    let nodes = view.live_nodes().filter(is_owner).collect();
+    let is_gateway = |name: &str| view.workloads.get(name).is_some_and(|workload| workload.spec.is_gateway());
+    let has_gateways = request.shard.is_none() && view.workloads.keys().any(|name| is_gateway(name));
+    let nodes = view.live_nodes().filter(|node| has_gateways || is_owner(node)).collect();
     let (query, local) =
         (rpc::LoadSummary(request.clone()), || async { server.load_reporter(view).summary(request) });
     let mut load = ClusterLoad::default();
     for (node, reply) in server.cluster.fan_out(nodes, TrafficClass::Control, query, timeout, local).await {
         let Ok(summary) = reply else { continue };
-        load.nodes.insert(node, summary.workloads.iter().map(|(workload, _)| workload.rates).sum());
+        if is_owner(&node) {
+            let on_shards = summary.workloads.iter().filter(|(workload, _)| !is_gateway(&workload.name));
+            load.nodes.insert(node, on_shards.map(|(workload, _)| workload.rates).sum());
+        }
         for (workload, fullest) in summary.workloads {
             add_workload(&mut load.workloads, workload, fullest);
         }

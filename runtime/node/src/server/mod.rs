@@ -156,7 +156,12 @@ impl NodeServer {
     }
 
     pub fn load_reporter<'a>(&'a self, view: &'a View) -> LoadReporter<'a> {
-        LoadReporter { cluster: &self.cluster, slots: self.router.started_slots(), view }
+        LoadReporter {
+            cluster: &self.cluster,
+            slots: self.router.started_slots(),
+            gateways: &self.gateways.load,
+            view,
+        }
     }
 
     /// Runs a multi-step change to completion even if its client disconnects, because a partial change is

@@ -505,4 +505,10 @@ impl View {
     pub fn live_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
         self.members.iter().filter(|(_, member)| member.live).map(|(node, _)| *node)
     }
+
+    /// Returns the members that may have served calls, but are unreachable now.
+    pub fn unreachable_nodes(&self) -> impl Iterator<Item = NodeId> + '_ {
+        let is_unreachable = |member: &Member| !member.live && member.state != NodeState::Pending;
+        self.members.iter().filter(move |(_, member)| is_unreachable(member)).map(|(node, _)| *node)
+    }
 }

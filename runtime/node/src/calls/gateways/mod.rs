@@ -19,6 +19,7 @@ use tokio_util::task::TaskTracker;
 use self::files::FileTable;
 pub use self::instance::GatewayInstance;
 use super::in_flight::InFlightLimiter;
+use super::records::loads::LoadCounter;
 use super::router::CallRouter;
 use super::task::instances::IDLE_TIMEOUT;
 use crate::cluster::ClusterClient;
@@ -40,6 +41,8 @@ pub struct Gateways {
     pub in_flight: Arc<InFlightLimiter>,
     /// The running requests. They outlive a client that disconnects.
     pub tasks: TaskTracker,
+    /// The load of the handlers, which belongs to no shard.
+    pub load: LoadCounter,
 }
 
 /// One revision of a gateway.
@@ -71,6 +74,7 @@ impl Gateways {
                 metrics.calls_in_flight.clone(),
             ),
             tasks: TaskTracker::new(),
+            load: LoadCounter::default(),
             cluster,
             guests,
             metrics,

@@ -89,6 +89,7 @@ pub struct CallRecorder {
     workload: Arc<Workload>,
     /// `None` for a call that only enqueues messages. Those are recorded when they are executed.
     info: Option<CallInfo>,
+    is_application_call: bool,
     trace: Option<Box<TracePhases>>,
     /// The call's key, if the call has erased its object.
     erased: Option<Box<str>>,
@@ -130,6 +131,7 @@ impl CallRecorder {
             records: Arc::clone(records),
             workload: Arc::clone(workload),
             info,
+            is_application_call: kind.is_application_call(),
             trace,
             erased: None,
         }
@@ -141,6 +143,7 @@ impl CallRecorder {
             records: Arc::clone(records),
             workload: Arc::clone(workload),
             info: None,
+            is_application_call: true,
             trace: None,
             erased: None,
         }

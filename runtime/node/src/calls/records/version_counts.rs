@@ -120,10 +120,10 @@ impl CallTracker {
         let duration = now - self.started_at;
         let ended_unix_ms = now_unix_ms();
         self.recorder.record_outcome(outcome, self.failure.as_deref(), duration, ended_unix_ms);
-        if is_version_error(outcome).is_none() {
+        let is_failure = self.failure.is_some();
+        if is_version_error(outcome).is_none() || !self.recorder.is_application_call {
             return;
         }
-        let is_failure = self.failure.is_some();
         self.recorder.record_traffic(is_failure, duration, ended_unix_ms);
         self.counts.calls.fetch_add(1, Ordering::Relaxed);
         self.counts.errors.fetch_add(u64::from(is_failure), Ordering::Relaxed);

@@ -390,11 +390,11 @@ impl ShardTask {
         abandoned_count + released_count + self.gate.push(gated_reply)
     }
 
-    /// Adds a call to the shard's load. Internal work, such as storing a message, adds only its CPU time.
+    /// Adds a call to the shard's load. Internal and operators' work adds only its CPU time.
     fn record_load(&self, cx: &CallContext<'_>, log_effect: LogEffect, cpu: Duration) {
-        let (key, usage) = match cx.input.kind.cause() {
-            Some(_) => (Some(cx.key()), Usage::call(log_effect == LogEffect::Appended, cpu)),
-            None => (None, Usage::cpu(cpu)),
+        let (key, usage) = match cx.input.kind.is_application_call() {
+            true => (Some(cx.key()), Usage::call(log_effect == LogEffect::Appended, cpu)),
+            false => (None, Usage::cpu(cpu)),
         };
         self.load.record(&cx.workload.name, key, usage);
     }

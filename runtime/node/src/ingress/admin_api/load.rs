@@ -32,6 +32,7 @@ pub async fn top(server: Arc<NodeServer>, request: AdminRequest<LoadQuery>) -> R
         keys_max: if may_see_keys { limit } else { 0 },
     };
     let load = load::collect(&server, &view, &selection, REPLY_TIMEOUT).await;
+    let total = load.workloads.values().map(|(workload, _)| workload.rates).sum();
 
     let workloads =
         load.workloads.into_values().map(|(WorkloadReport { name, rates, state_bytes }, fullest)| {
@@ -58,7 +59,7 @@ pub async fn top(server: Arc<NodeServer>, request: AdminRequest<LoadQuery>) -> R
         state_bytes: report.state_bytes,
     };
     Ok(TopLoad {
-        total: to_api_rates(load.nodes.values().copied().sum()),
+        total: to_api_rates(total),
         workloads: busiest(workloads.collect(), limit),
         nodes: busiest(nodes.collect(), limit),
         shards: load.shards.into_iter().map(shard_row).collect(),

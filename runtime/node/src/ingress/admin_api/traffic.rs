@@ -41,6 +41,7 @@ pub async fn traffic(
         async move { (node, peers.get(view, node, &TRAFFIC, &request.0, &request.1).await) }
     });
     let mut aggregate = TrafficAggregate::new(local_report);
+    aggregate.not_counted_on.extend(view.unreachable_nodes().map(id));
     for (node, traffic) in join_all(peer_requests).await {
         match traffic {
             Ok(traffic) => aggregate.add(&traffic),

@@ -18,7 +18,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 pub struct VersionStats {
     /// Counts by version.
     pub counts: BTreeMap<u64, VersionCount>,
-    /// Live nodes that did not reply.
+    /// The nodes that are unreachable or did not reply.
     pub missing: Vec<NodeId>,
 }
 
@@ -26,7 +26,7 @@ pub struct VersionStats {
 pub async fn collect(server: &NodeServer, view: &View, workload: &Workload) -> VersionStats {
     let (nodes, request) = (view.live_nodes().collect(), rpc::VersionCounts(workload.name.clone()));
     let local = || async { server.router.version_counts.read(&workload.name) };
-    let mut stats = VersionStats::default();
+    let mut stats = VersionStats { missing: view.unreachable_nodes().collect(), ..VersionStats::default() };
     for (node, reply) in
         server.cluster.fan_out(nodes, TrafficClass::Control, request, REPLY_TIMEOUT, local).await
     {

@@ -8,7 +8,7 @@ use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use shardloom_api::logs::Failure;
-use shardloom_host::{BodyStreams, CallError, ErrorTail, NoState, Reply, TimeoutKind};
+use shardloom_host::{BodyStreams, CallError, ErrorTail, NoState, Reply, TimeoutKind, meter_cpu};
 use shardloom_protocol::call::{Executed, GuestRequest, ReplySource};
 use shardloom_protocol::trailers::append_trailers;
 use shardloom_sharding::ids::{Epoch, ShardId};
@@ -22,6 +22,7 @@ use crate::calls::in_flight::InFlightPermit;
 use crate::calls::outcome::{self, CallLocation, CallOutcome, CallResponse, Waiter};
 use crate::calls::records::CallRecorder;
 use crate::calls::records::failures::{FailureReport, request_failure};
+use crate::calls::records::load_meter::Usage;
 use crate::calls::records::version_counts::{CallTracker, is_version_error};
 use crate::calls::task::failure_report::{describe_failure, format_diagnostics, log_hint};
 use crate::calls::task::streamed::StreamMonitor;
@@ -137,7 +138,7 @@ async fn start(
         deadline,
     };
     let (reply, result) = oneshot::channel();
-    server.gateways.tasks.spawn(run_on_call_threads(async move {
+    let handle = async move {
         match streams {
             Some(streams) => Box::pin(run.stream(instance, streams, reply)).await,
             None => {
@@ -150,6 +151,12 @@ async fn start(
                 }
             }
         }
+    };
+    let (node, version) = (Arc::clone(server), Arc::clone(version));
+    server.gateways.tasks.spawn(run_on_call_threads(async move {
+        let mut cpu = Duration::ZERO;
+        meter_cpu(Box::pin(handle).as_mut(), |used| cpu += used).await;
+        node.gateways.load.record(&version.name, None, Usage::call(false, cpu));
     }));
     tokio::select! {
         biased;
