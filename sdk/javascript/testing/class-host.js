@@ -15,8 +15,6 @@ import { drive } from "./steps.js";
 const IDLE_MS = 60_000;
 /** A node lets any call wait for about this many milliseconds, whatever the workload's timeout. */
 const WAIT_MS_MIN = 60_000;
-/** A node keeps a resident instance after these rejections, because no method has run. */
-const PRECEDES_METHOD = /^not authorized to (call |connect$)| has no public method "/;
 /** @type {[string, string]} A node adds it to every query. */
 export const QUERY_HEADER = ["shardloom-query", "true"];
 /** @type {Record<string, new (message: string) => Error>} */
@@ -100,7 +98,8 @@ export class ClassHost {
     try {
       return instance.handle({ ...request, headers: [...headers, ["shardloom-resident", "true"]] });
     } catch (error) {
-      if (PRECEDES_METHOD.test(Object(Object(error).payload ?? error).val)) this.#residents.set(key, { instance, usedAt: now });
+      // A node keeps a resident instance if no method has run.
+      if (Object(Object(error).payload ?? error).reason !== undefined) this.#residents.set(key, { instance, usedAt: now });
       throw error;
     }
   }

@@ -285,8 +285,9 @@ export function handlerFor(definition) {
 
   /** @type {(session: Session, error: unknown) => never} */
   function abort(session, error) {
+    const isRejected = session.invocation?.isRejected;
     session.invocation = undefined;
-    fail(error);
+    fail(error, isRejected);
   }
 
   return {

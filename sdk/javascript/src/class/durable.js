@@ -6,6 +6,7 @@ import { HANDLER } from "../entry/exported.js";
 import { senderOf } from "../sender.js";
 import { define } from "./definition.js";
 import { handlerFor, takeSession } from "./dispatch.js";
+import { withFailureCodes } from "./failure-codes.js";
 import { erase, hint, messageStub, publish, queryStub, recheck, socketsOf, timersOf, timerStub } from "./features.js";
 import { SESSION } from "./session.js";
 import { State } from "./state.js";
@@ -21,7 +22,7 @@ export class Durable {
   static [HANDLER]() {
     const definition = define(this);
     leaveDescription(definition);
-    return handlerFor(definition);
+    return withFailureCodes(handlerFor(definition));
   }
 
   get [SESSION]() {

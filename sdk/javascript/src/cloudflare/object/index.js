@@ -53,8 +53,8 @@ function runEvent(session, invocation) {
 /** @param {Invocation} invocation */
 function expectEvent({ from, request, isResident }) {
   if (from === "" && request.method !== "fetch" && request.method !== "rpc") {
-    // The node recognizes this wording, and keeps the instance.
-    throw new Invalid(`there is no method ${JSON.stringify(request.method)}: key. Call a Durable Object through its Worker`);
+    // With this code, the node keeps the instance. No other failure starts with text of the program's.
+    throw new Invalid(`[shardloom:unknown-method] there is no method ${JSON.stringify(request.method)}: key. Call a Durable Object through its Worker`);
   }
   if (!isResident) throw new Failed("Durable Objects need resident instances: deploy the directory of the Wrangler file, not this component");
 }
@@ -78,7 +78,8 @@ export function serveObjects(exported) {
     expectEvent(invocation);
     const session = (resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined));
     try {
-      return { headers: [], body: (await session.run(() => runEvent(session, invocation))) ?? NO_BYTES };
+      const body = (await session.run(() => runEvent(session, invocation))) ?? NO_BYTES;
+      return session.alarm.takeFailureReply() ?? { headers: [], body };
     } catch (error) {
       resident = undefined;
       // A trap makes the node retry a timer or a close hook. A rejection gives a caller the message.

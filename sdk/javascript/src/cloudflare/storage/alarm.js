@@ -2,7 +2,7 @@
 
 import { report } from "../../mistake.js";
 import * as timers from "../../timers.js";
-import { decode } from "../../utf8.js";
+import { decode, encode } from "../../utf8.js";
 
 /** The name and the method of the timer. */
 export const ALARM = "alarm";
@@ -19,6 +19,8 @@ export class Alarm {
   /** @type {number | null | undefined} The time that this call has set, or null if it has deleted the alarm. */
   change;
   #isRunning = false;
+  /** @type {{ outcome: "retrying" | "dead-letter", reason: string } | undefined} */
+  #failure;
 
   get() {
     if (this.change !== undefined) return this.change;
@@ -37,7 +39,8 @@ export class Alarm {
   }
 
   /**
-   * Runs the handler in the timer's call. If it throws, its writes commit and the timer is set again.
+   * Runs the handler in the timer's call. If it throws, its writes commit and the timer is set again. After the
+   * last retry, the node keeps the timer as a dead letter.
    *
    * @param {Uint8Array} body
    * @param {(info: Attempt & { isRetry: boolean }) => unknown} handler
@@ -51,10 +54,19 @@ export class Alarm {
     try {
       await handler({ scheduledTime, retryCount, isRetry: retryCount > 0 });
     } catch (error) {
-      if (retryCount === RETRIES_MAX) return report(`the alarm was dropped after ${RETRIES_MAX} retries`, error);
       report("the alarm handler failed", error);
+      const isLast = retryCount >= RETRIES_MAX;
+      this.#failure = { outcome: isLast ? "dead-letter" : "retrying", reason: `alarm() threw ${error instanceof Error ? String(error) : "a value that is not an Error"}` };
+      if (isLast) return;
       timers.set(ALARM, { after: FIRST_RETRY_MS * 2 ** retryCount }, ALARM, JSON.stringify({ scheduledTime, retryCount: retryCount + 1 }));
     }
+  }
+
+  /** Returns the reply that reports the handler's failure to the node, if it has failed in this call. */
+  takeFailureReply() {
+    const failure = this.#failure;
+    this.#failure = undefined;
+    return failure && { headers: [/** @type {[string, string]} */ (["shardloom-outcome", failure.outcome])], body: encode(failure.reason) };
   }
 
   flush() {
