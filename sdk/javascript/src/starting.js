@@ -1,5 +1,5 @@
 // Code outside of functions. It runs while the component is built, and what it leaves in memory is in every instance. So it has no
-// call, and no deployment. Where it reads a setting, the build has it run at the start of each instance instead.
+// call, and no deployment. Where it reads a setting, the clock or random numbers, the build has it run at the start of each instance instead.
 
 import { context, owningCall } from "./context.js";
 
@@ -47,6 +47,18 @@ export function expectDeployment(action) {
   tellFound();
 }
 
+/**
+ * Makes top-level code run at the start of each instance, because it has read a value that must not be the same in all of them.
+ *
+ * @param {string} action As in "reads the clock".
+ * @param {boolean} includesPackages
+ */
+export function expectInstance(action, includesPackages) {
+  if (starting !== "build" || deferral !== undefined) return;
+  const place = callerPlace();
+  if (place !== undefined && (includesPackages || !place.includes("node_modules"))) deferral = `${place} ${action}`;
+}
+
 /** Returns the file and line of the innermost caller outside the SDK. */
 function callerPlace() {
   const limit = Error.stackTraceLimit;
@@ -55,6 +67,12 @@ function callerPlace() {
   const { stack } = new Error();
   Error.stackTraceLimit = limit;
   return /\(([^()]+:\d+)\)/.exec(stack)?.[1];
+}
+
+/** Like `callerPlace`, but returns undefined if the caller is a package. */
+export function ownCallerPlace() {
+  const place = (context.callerPlace ?? callerPlace)();
+  return place?.includes("node_modules") ? undefined : place;
 }
 
 /** Notes that the handler's own code takes something from the build that looks as if it were the instance's. */

@@ -127,8 +127,9 @@ test("what would be wrong on a cluster is said by the build, with its line", { s
       ['const first = state.get("a"); export default serve(() => first);', /^failed: .*state can be read only during a call[^]*handler\.js:2/],
       [
         "const id = Math.random();\nconst begun = new Date();\nexport default serve(() => `${id} ${begun} ${new Intl.ListFormat()}`);",
-        /^note: components do not support Intl.ListFormat.*\nnote: handler.js:2 generates random.*\nnote: handler.js:3 reads the clock/,
+        /^note: components do not support Intl.ListFormat.*\nnote: handler.js:2 generates random numbers in top-level code, .* each time an instance starts/,
       ],
+      ["const begun = Date.now();\nexport default serve(() => `${begun}`);", /^note: handler.js:2 reads the clock in top-level code, .* each time an instance starts/],
       ['const day = new Date(0), url = new URL("http://a");\nexport default serve(() => `${day} ${url} ${Date.now()} ${process.env.A}`);', /^$/],
     ];
     for (const [source, said] of cases) {
@@ -146,6 +147,18 @@ test("the note about deferred top-level code names the package and the configura
     await put(join(project, "node_modules/word/index.js"), "export let word;\ntry { word = process.env.WORD; } catch {}\n");
     await put(join(project, "handler.js"), 'import { word } from "word";\nimport { serve } from "@shardloom/guest";\nexport default serve(() => word);\n');
     assert.match(await build(project), /^note: node_modules\/word\/index.js:2 reads the configuration value WORD in top-level code/);
+  } finally {
+    await rm(project, { recursive: true, force: true });
+  }
+});
+
+test("a random value of a package's top-level code is not in the component", { skip }, async () => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  try {
+    await put(join(project, "node_modules/ids/index.js"), 'export const prefix = ["frozen", crypto.randomUUID()].join("-");\n');
+    await put(join(project, "handler.js"), 'import { prefix } from "ids";\nimport { serve } from "@shardloom/guest";\nexport default serve(() => prefix);\n');
+    assert.match(await build(project), /^note: node_modules\/ids\/index.js:1 generates random numbers in top-level code/);
+    assert.doesNotMatch(await readFile(join(project, "out.wasm"), "latin1"), /frozen-[0-9a-f]{8}-/);
   } finally {
     await rm(project, { recursive: true, force: true });
   }

@@ -4,11 +4,11 @@
 
 import { getRandomBytes } from "wasi:random/random@0.3.0";
 
-import { noteAtBuild } from "../starting.js";
+import { expectInstance } from "../starting.js";
 
 /** @param {Uint8Array} bytes */
 export function fillRandom(bytes) {
-  noteAtBuild("generates random numbers in top-level code: every instance will see the same values");
+  expectInstance("generates random numbers", true);
   for (let offset = 0; offset < bytes.length; ) {
     const chunk = getRandomBytes(bytes.length - offset);
     bytes.set(chunk, offset);

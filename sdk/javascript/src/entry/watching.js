@@ -1,9 +1,10 @@
 // The first module of a build: from here on the handler's code outside of functions runs, and the clock tells on it.
 
-import { noteAtBuild, setStarting } from "../starting.js";
+import { expectInstance, setStarting } from "../starting.js";
 
 const Real = Date;
-const note = () => noteAtBuild("reads the clock in top-level code: every instance will see the build time");
+// For a package, the build is the time at which it was loaded, and all later readings are measured from it correctly.
+const note = () => expectInstance("reads the clock", false);
 
 setStarting("build");
 globalThis.Date = new Proxy(Real, {
