@@ -76,6 +76,9 @@ const JAVASCRIPT_EXAMPLES: [(&str, &str); 3] = [
     ("session-store", "session-store/sessions.js"),
 ];
 
+/// A custom section: its ID, its size, the length of its name, its name and its contents.
+const SHARD_SCOPE_SECTION: &[u8] = b"\0\x15\x0fshardloom-scopeshard";
+
 /// Build the guests, to target/guests.
 #[derive(clap::Args)]
 pub(crate) struct Guests {}
@@ -214,8 +217,10 @@ fn check_list() -> Result<()> {
     Ok(())
 }
 
-/// Writes a component atomically, unless the file already has the same contents.
+/// Writes a component atomically, unless the file already has the same contents. The guests are written for shard
+/// scope, so this records it, as `shardloom build` would for such a project.
 fn install(directory: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf> {
+    let bytes = [bytes, SHARD_SCOPE_SECTION].concat();
     let path = directory.join(format!("{name}.wasm"));
     if fs::read(&path).is_ok_and(|existing| existing == bytes) {
         return Ok(path);

@@ -10,9 +10,10 @@
 //! | `memory` | None | Returns the number of increments in memory, and whether the instance is resident |
 //! | `get` | A row's key | Returns the row |
 //! | `wait` | None | Unless the object was stopped: runs `add`, sends the ephemeral event `waiting`, and waits |
+//! | `ban` | A name | Denies later calls whose `x-user` header has that name. The user `crash` always traps |
+//! | `revoked` | None | Passes the check, and is then denied |
 //! | `later` | None | Sets a timer that calls `wait` |
 //! | `stop` | `deny` or any | Marks the object as stopped. `deny` fails the interrupt check |
-//! | `private` | None | Denies the caller, as the `authorize` of a class does |
 //! | `watch` | None | Opens a feed |
 //! | `list` | None | Returns the sorted names of the open sockets |
 //! | `whisper`, `kick` | A name | Sends a binary frame to that socket, or closes it |
@@ -46,8 +47,10 @@ impl Guest for Room {
                 run(&request, method, body).map(|text| if method == "add" { String::new() } else { text })?
             }
             "close" => note(&format!("left {body}"))?,
-            _ if request.method == "private" => {
-                return Err(Failure::Failed("not authorized to call private".to_owned()));
+            _ if header(&request, "x-user") == "crash" => std::process::abort(),
+            _ if is_denied(&request) => return Err(Failure::Failed("[shardloom:denied] go away".to_owned())),
+            _ if request.method != "stop" && header(&request, "shardloom-interrupt") == "check" => {
+                String::new()
             }
             _ if request.method == "watch" => return Ok(reply("", &[("shardloom-feed", "*")])),
             _ => run(&request, &request.method, &body)?,
@@ -87,6 +90,7 @@ fn run(request: &Request, method: &str, body: &str) -> Result<String, Failure> {
             monotonic_clock::subscribe_duration(WAIT_NS).block();
         }
         "wait" => return note("resumed"),
+        "ban" => store::set(b"banned", body.as_bytes()).map_err(failed)?,
         "later" => timers::set("later", timers::Due::After(0), "wait", b"").map_err(failed)?,
         "stop" => match (header(request, "shardloom-interrupt"), body) {
             ("check", "deny") => return Err(Failure::Failed("denied".to_owned())),
@@ -104,6 +108,12 @@ fn run(request: &Request, method: &str, body: &str) -> Result<String, Failure> {
         _ => return Err(Failure::Invalid(format!("there is no method {method:?}"))),
     }
     Ok(String::new())
+}
+
+fn is_denied(request: &Request) -> bool {
+    let user = header(request, "x-user");
+    let is_revoked = request.method == "revoked" && header(request, "shardloom-interrupt").is_empty();
+    is_revoked || !user.is_empty() && user == get("banned")
 }
 
 fn add(body: &str) -> Result<String, Failure> {

@@ -98,6 +98,8 @@ codes! {
     NotConfirmed = ("not-confirmed", 503, "A live node did not confirm the change", No),
     /// The cluster's state does not allow the operation; nothing changed.
     Refused = ("refused", 409, "The cluster's current state does not allow this operation", No),
+    /// The change would destroy data or break an application; nothing changed.
+    NeedsForce = ("needs-force", 409, "The change has consequences: to accept them, repeat it with force=true", No),
     /// This node failed in a way that no other code covers.
     Internal = ("internal", 500, "Internal error", Unknown),
 }

@@ -3,7 +3,7 @@
 //! Serialization is implemented manually. With serde's `flatten`, errors would include neither the position
 //! nor the expected fields. Every field would also be sent, even to older nodes, which reject unknown fields.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::LazyLock;
 
@@ -17,8 +17,9 @@ use shardloom_sharding::canary::CanaryShare;
 
 use crate::spec_fields::SpecFields;
 
-/// A deploy request. Upload its components first. Omit `shard_function` to keep the workload's current
-/// function, or set it to null for the built-in one.
+/// A deploy request. Upload its components first. The workload keeps its `shard_function`, `state_scope`,
+/// `callers`, `key_limits`, `host_only` and `require_labels` unless the request has that field. A null
+/// `shard_function` selects the built-in one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
 #[schemars(deny_unknown_fields, extend("required" = [COMPONENT]))]
 pub struct Manifest {
@@ -30,20 +31,60 @@ pub struct Manifest {
     pub canary: Option<CanaryShare>,
     /// The labels that a node must have to own shards.
     pub require_labels: BTreeMap<String, String>,
-    /// Whether `shard_function` is null, as opposed to omitted.
+    /// The inherited fields that are stated with their default value, as opposed to omitted.
     #[schemars(skip)]
-    pub uses_built_in_function: bool,
+    pub stated_defaults: BTreeSet<InheritedField>,
+}
+
+/// A field whose value a workload keeps if a deploy omits it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum InheritedField {
+    ShardFunction,
+    StateScope,
+    Callers,
+    KeyLimits,
+    HostOnly,
+    RequireLabels,
+}
+
+impl InheritedField {
+    const ALL: [InheritedField; 6] = [
+        InheritedField::ShardFunction,
+        InheritedField::StateScope,
+        InheritedField::Callers,
+        InheritedField::KeyLimits,
+        InheritedField::HostOnly,
+        InheritedField::RequireLabels,
+    ];
+
+    fn name(self) -> &'static str {
+        match self {
+            InheritedField::ShardFunction => "shard_function",
+            InheritedField::StateScope => "state_scope",
+            InheritedField::Callers => "callers",
+            InheritedField::KeyLimits => "key_limits",
+            InheritedField::HostOnly => "host_only",
+            InheritedField::RequireLabels => REQUIRE_LABELS,
+        }
+    }
 }
 
 impl Manifest {
-    /// Returns whether the deploy chooses a shard function. Otherwise the workload keeps its current one.
-    pub fn names_shard_function(&self) -> bool {
-        self.uses_built_in_function || self.spec.shard_function.is_some()
+    /// Returns whether the deploy chooses a value for the field.
+    pub fn states(&self, field: InheritedField) -> bool {
+        let has_value = match field {
+            InheritedField::ShardFunction => self.spec.shard_function.is_some(),
+            InheritedField::StateScope => !self.spec.state_scope.is_default(),
+            InheritedField::Callers => !self.spec.callers.is_default(),
+            InheritedField::KeyLimits => !self.spec.key_limits.is_empty(),
+            InheritedField::HostOnly => !self.spec.host_only.is_empty(),
+            InheritedField::RequireLabels => !self.require_labels.is_empty(),
+        };
+        has_value || self.stated_defaults.contains(&field)
     }
 }
 
 const COMPONENT: &str = "component";
-const SHARD_FUNCTION: &str = "shard_function";
 const CANARY: &str = "canary";
 const REQUIRE_LABELS: &str = "require_labels";
 
@@ -55,14 +96,16 @@ impl Serialize for Manifest {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut map = serializer.serialize_map(None)?;
         let mut always = vec![COMPONENT, "config", "limits", "grants"];
-        always.extend(self.uses_built_in_function.then_some(SHARD_FUNCTION));
+        always.extend(self.stated_defaults.iter().map(|field| field.name()));
         for (name, value) in SpecFields::non_default(&self.spec, &always).0 {
             map.serialize_entry(&name, &value)?;
         }
         if let Some(share) = &self.canary {
             map.serialize_entry(CANARY, share)?;
         }
-        map.serialize_entry(REQUIRE_LABELS, &self.require_labels)?;
+        if self.states(InheritedField::RequireLabels) {
+            map.serialize_entry(REQUIRE_LABELS, &self.require_labels)?;
+        }
         map.end()
     }
 }
@@ -88,9 +131,11 @@ impl<'de> Visitor<'de> for ManifestVisitor {
         if !splitter.seen_fields.contains(&COMPONENT) {
             return Err(Error::missing_field(COMPONENT));
         }
-        let uses_built_in_function =
-            spec.shard_function.is_none() && splitter.seen_fields.contains(&SHARD_FUNCTION);
-        Ok(Manifest { spec, uses_built_in_function, ..splitter.rest })
+        let manifest = Manifest { spec, ..splitter.rest };
+        let is_stated_default =
+            |field: &InheritedField| splitter.seen_fields.contains(&field.name()) && !manifest.states(*field);
+        let stated_defaults = InheritedField::ALL.into_iter().filter(is_stated_default).collect();
+        Ok(Manifest { stated_defaults, ..manifest })
     }
 
     /// Accepts a sequence of field values, like every other request body.
@@ -104,7 +149,7 @@ impl<'de> Visitor<'de> for ManifestVisitor {
         }
         let canary = list.next_element()?.flatten();
         let require_labels = list.next_element()?.unwrap_or_default();
-        Ok(Manifest { spec, canary, require_labels, uses_built_in_function: false })
+        Ok(Manifest { spec, canary, require_labels, stated_defaults: BTreeSet::new() })
     }
 }
 
@@ -159,12 +204,15 @@ mod tests {
     }
 
     #[test]
-    fn null_function_differs_from_omitted_one() {
+    fn stated_default_differs_from_omitted_field() {
         let digest = "07".repeat(32);
-        for (field, is_named) in [("", false), (r#","shard_function":null"#, true)] {
-            let manifest: Manifest =
-                serde_json::from_str(&format!(r#"{{"component":"{digest}"{field}}}"#)).unwrap();
-            assert_eq!(manifest.names_shard_function(), is_named);
+        let defaults = ["null", r#""shard""#, r#""open""#, "[]", "[]", "{}"];
+        for (stated, default) in InheritedField::ALL.into_iter().zip(defaults) {
+            let text = format!(r#"{{"component":"{digest}","{}":{default}}}"#, stated.name());
+            let manifest: Manifest = serde_json::from_str(&text).unwrap();
+            for field in InheritedField::ALL {
+                assert_eq!(manifest.states(field), field == stated, "{text}");
+            }
             let text = serde_json::to_string(&manifest).unwrap();
             assert_eq!(serde_json::from_str::<Manifest>(&text).unwrap(), manifest);
         }

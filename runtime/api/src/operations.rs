@@ -88,8 +88,10 @@ pub struct AdminOperation {
     pub state: OperationState,
     /// The Raft log index at which the operation ended.
     pub ended_at: Option<u64>,
-    /// Whether the operation has deleted its workloads' previous state. If so, aborting it leaves them empty.
+    /// Whether the operation has started to write its workloads' new state.
     pub replaces_state: bool,
+    /// Whether the new state is written beside the previous state, to which an abort returns.
+    pub is_staged: bool,
     /// For a restore, the SHA-256 digest of the backup's manifest.
     pub backup: Option<String>,
     /// For a conversion, the token of the request that started it.
@@ -164,6 +166,14 @@ pub struct Completed {}
 pub struct Aborted {
     /// The number of restored rows that were removed.
     pub rows_deleted: u64,
+}
+
+impl AdminOperation {
+    /// Returns whether an abort leaves the workloads without state. This is so for a restore into an empty
+    /// cluster, and for an operation that release 0.2.0 has started.
+    pub fn abort_deletes_state(&self) -> bool {
+        self.replaces_state && !self.is_staged
+    }
 }
 
 impl OperationList {

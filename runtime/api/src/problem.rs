@@ -4,6 +4,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use crate::code::Code;
+use crate::string_enum::string_enum;
 
 /// The media type of an error response.
 pub const MEDIA_TYPE: &str = "application/problem+json";
@@ -28,6 +29,19 @@ pub struct Problem {
     pub retryable: bool,
     /// The shard's epoch, if the node knows it.
     pub epoch: u64,
+    /// Present if a class rejected the call before any method ran.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<RejectionReason>,
+}
+
+string_enum! {
+    /// The reason why a class rejected a call before any method ran.
+    RejectionReason {
+        /// The class's `authorize` returned false.
+        Denied = "denied",
+        /// The class has no such public method.
+        UnknownMethod = "unknown-method",
+    }
 }
 
 impl Problem {

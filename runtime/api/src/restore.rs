@@ -63,8 +63,8 @@ pub struct Begin {
     /// The SHA-256 digest of the backup's manifest.
     #[schemars(with = "String")]
     pub backup: Digest,
-    /// Restore only these workloads, given as a map from name to backup metadata. Their current state is
-    /// deleted. Other workloads keep running.
+    /// Restore only these workloads, given as a map from name to backup metadata. Their state is replaced
+    /// when the restore finishes. Other workloads keep running.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub only: BTreeMap<String, Kept>,
     /// With `only`, reject the request unless the workloads are undeployed and this was their last version.

@@ -64,7 +64,8 @@ pub struct SqlRequest {
     /// Whether the statement may change the database.
     #[serde(default)]
     pub write: bool,
-    /// Whether to use the database as it is stored, without first applying its pending migrations.
+    /// Whether to use the database as it is stored. Otherwise its pending migrations apply first, and a write
+    /// commits them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub skip_migrations: bool,
     /// The time limit of the statement, in milliseconds. Defaults to 10,000, and is at most 120,000.
@@ -88,4 +89,7 @@ pub struct SqlResult {
     pub created: bool,
     /// The restore point from before the change, if the workload has history.
     pub restore_point: Option<u64>,
+    /// The number of migrations that the database had when the statement started. Absent if it records none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub migrations: Option<usize>,
 }

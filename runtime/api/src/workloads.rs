@@ -1,6 +1,7 @@
 //! Listing and deploying workloads.
 
 use std::collections::BTreeMap;
+use std::ops::Not;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -26,12 +27,20 @@ pub const SHOW: Endpoint<(), (), WorkloadDetails> = Endpoint::new(
     "Get a workload's versions and their call statistics",
 );
 /// Deploys a workload.
-pub const DEPLOY: Endpoint<(), Manifest, Deploy> = Endpoint::new(
+pub const DEPLOY: Endpoint<DeployQuery, Manifest, Deploy> = Endpoint::new(
     Verb::Put,
     PATH,
     Deployer,
     EndpointScope::Workload,
     "Deploy a workload on all nodes at once",
+);
+/// Returns the consequences of a deploy.
+pub const CHECK: Endpoint<(), Manifest, Consequences> = Endpoint::new(
+    Verb::Post,
+    "/v1/workloads/{name}/check",
+    Deployer,
+    EndpointScope::Workload,
+    "List the consequences for which a deploy would need `force`, without deploying",
 );
 /// Undeploys a workload.
 pub const UNDEPLOY: Endpoint<UndeployQuery, (), Undeployed> = Endpoint::new(
@@ -50,7 +59,7 @@ pub const STATE: Endpoint<(), (), State> = Endpoint::new(
     "Get the state size of a deployed or undeployed workload",
 );
 /// Promotes the canary to all shards.
-pub const PROMOTE: Endpoint<(), (), VersionChange> = Endpoint::new(
+pub const PROMOTE: Endpoint<PromoteQuery, (), VersionChange> = Endpoint::new(
     Verb::Post,
     "/v1/workloads/{name}/promote",
     Deployer,
@@ -165,6 +174,23 @@ pub struct Version {
     pub p99_ms: Option<f64>,
 }
 
+/// Options for a deploy.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct DeployQuery {
+    /// Accept the consequences that a `needs-force` error describes.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub force: bool,
+}
+
+/// The result of checking a deploy.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct Consequences {
+    /// One sentence for each way in which the deploy would destroy data or break an application.
+    pub consequences: Vec<String>,
+}
+
 /// The result of a successful deploy.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
@@ -231,6 +257,12 @@ pub struct UndeployQuery {
     /// operation list.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub since: Option<u64>,
+    /// Reject the request unless this is the canary's version or, without a canary, the current version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expect: Option<u64>,
+    /// Accept the consequences that a `needs-force` error describes.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub force: bool,
 }
 
 /// The result of undeploying a workload.
@@ -263,6 +295,24 @@ pub struct State {
 pub struct RollBackQuery {
     /// The retained version to roll back to. Defaults to the previous version.
     pub to: Option<u64>,
+    /// Reject the request unless this is the canary's version or, without a canary, the current version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expect: Option<u64>,
+    /// Accept the consequences that a `needs-force` error describes.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub force: bool,
+}
+
+/// Options for a promotion.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct PromoteQuery {
+    /// Reject the request unless this is the canary's version or, without a canary, the current version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub expect: Option<u64>,
+    /// Accept the consequences that a `needs-force` error describes.
+    #[serde(skip_serializing_if = "Not::not")]
+    pub force: bool,
 }
 
 /// The result of a promotion or rollback.

@@ -8,6 +8,7 @@
 //! workloads           deployed workloads: the current version in deploy format, and all metadata in `kept`
 //! undeployed          undeployed workloads: the newest version, and how their keys were placed
 //! objects_left        the same, for undeployed workloads with object scope
+//! access_rules        the access rules that undeployed workloads have left
 //! settings            cluster settings that differ from the defaults, in human-readable form
 //! secrets             the names of each workload's secrets, never their values
 //! weigher             the weigher component, with its `weigher_config`; or `built_in_weigher`, by name
@@ -24,6 +25,7 @@ use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use shardloom_api::fences::Fences;
 use shardloom_api::spec_fields::SpecFields;
+use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState, UndeployedWorkload};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
@@ -74,6 +76,9 @@ pub struct BackupManifest {
     /// The undeployed workloads with object scope.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub objects_left: BTreeMap<String, UndeployedWorkload>,
+    /// The access rules of the undeployed workloads that have any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub access_rules: BTreeMap<String, AccessRules>,
     /// Cluster settings, by name.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
@@ -177,6 +182,7 @@ impl BackupManifest {
             workloads: Vec::new(),
             undeployed: BTreeMap::new(),
             objects_left: BTreeMap::new(),
+            access_rules: BTreeMap::new(),
             settings: BTreeMap::new(),
             secrets: BTreeMap::new(),
             weigher: None,
@@ -209,6 +215,13 @@ impl BackupManifest {
                 }
                 SavedWorkloadState::Undeployed(remains) => drop(self.undeployed.insert(name, remains)),
                 SavedWorkloadState::ObjectsLeft(remains) => drop(self.objects_left.insert(name, remains)),
+                SavedWorkloadState::Protected { remains, scope, rules } => {
+                    self.access_rules.insert(name.clone(), *rules);
+                    match scope {
+                        StateScope::Shard => self.undeployed.insert(name, remains),
+                        StateScope::Object => self.objects_left.insert(name, remains),
+                    };
+                }
                 SavedWorkloadState::Rows => {}
             }
         }
@@ -217,8 +230,9 @@ impl BackupManifest {
     /// Returns the metadata of each workload in the backup.
     pub fn names(&self) -> BTreeMap<String, SavedWorkloadState> {
         let undeployed_names = |names: &BTreeMap<String, UndeployedWorkload>, scope| {
-            let saved_names = names.iter().map(|(name, undeployed_names)| {
-                (name.clone(), SavedWorkloadState::undeployed(undeployed_names.clone(), scope))
+            let saved_names = names.iter().map(|(name, remains)| {
+                let rules = self.access_rules.get(name).cloned().unwrap_or_default();
+                (name.clone(), SavedWorkloadState::undeployed(remains.clone(), scope, rules))
             });
             saved_names.collect::<Vec<_>>()
         };

@@ -1,5 +1,7 @@
 //! A simple HTTP client for the nodes, with several servers, one token and actionable errors.
 
+mod server_order;
+
 use std::io::{self, Read, Write};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -11,17 +13,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use shardloom_api::Endpoint;
+use shardloom_api::calls::CLUSTER_HEADER;
 use shardloom_api::credentials::Credentials;
-use shardloom_api::health::HEALTHZ;
 use shardloom_api::status::Status as ClusterStatus;
 use ureq::http::{HeaderMap, Method, Request, Response, StatusCode};
 use ureq::{AsSendBody, Body, RequestExt, SendBody};
 
 use crate::agents::Agents;
 pub use crate::client_error::ClientError;
-use crate::client_error::{
-    NO_NODE_HINT, can_retry_elsewhere, not_sent, parse, parse_error_response, transport_hint,
-};
+use crate::client_error::{FailedAttempts, can_retry_elsewhere, not_sent, parse, parse_error_response};
 use crate::plain_http::{self, PlainHttp};
 use crate::request::TokenPolicy;
 pub use crate::request::{LONG_TIMEOUT, OutgoingRequest, SHORT_TIMEOUT};
@@ -33,8 +33,6 @@ const UNAUTHENTICATED: u16 = 401;
 /// The size limit of a reply. A backup reads all versions of all workloads, which is up to 256 MiB of control
 /// state, and JSON can make that several times larger.
 const REPLY_BYTES_MAX: u64 = 4 << 30;
-/// A server that takes longer to answer a health check is tried last.
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The read buffer size for streamed bodies.
 const CHUNK_BYTES: usize = 64 * 1024;
 
@@ -79,8 +77,14 @@ pub struct Client {
     servers: Vec<String>,
     /// The number of servers that the user specified. They come first.
     explicit_count: usize,
-    /// The index of the server that is tried first, once the user's servers have been probed.
-    first: OnceLock<usize>,
+    /// The index of the server that is tried first, once the user's servers have been probed. An error means
+    /// that they do not identify one cluster.
+    first: OnceLock<Result<usize, String>>,
+    /// The ID that every request carries, once it is known.
+    cluster: OnceLock<String>,
+    /// The ID in the user's credentials. It is outdated if the cluster was replaced.
+    saved_cluster: Option<String>,
+    is_identified_by_token: bool,
     /// Other nodes of the same cluster, from the user's credentials.
     others: Vec<String>,
     fallback_notice: Once,
@@ -113,30 +117,31 @@ impl Client {
     }
 
     fn with_agents(agents: Agents, servers: Vec<String>, token: Option<String>) -> Result<Self, ClientError> {
-        let (token, other_servers) = match token {
-            Some(token) => (Some(token), Vec::new()),
-            None => match Credentials::for_current_user() {
-                Ok(credentials) => match credentials.find_cluster(&servers)? {
-                    Some(cluster) => (Some(cluster.token), cluster.servers),
-                    None => (None, Vec::new()),
-                },
-                Err(_no_home) => (None, Vec::new()),
-            },
+        let saved = match Credentials::for_current_user() {
+            Ok(credentials) if token.is_none() => credentials.find_cluster(&servers)?,
+            _ => None,
+        };
+        let (token, saved_cluster, other_servers) = match saved {
+            Some(cluster) => (Some(cluster.token), Some(cluster.cluster_id), cluster.servers),
+            None => (token, None, Vec::new()),
         };
         let explicit_count = servers.len();
         Ok(Self {
             servers,
             explicit_count,
             first: OnceLock::new(),
+            cluster: OnceLock::new(),
+            saved_cluster,
+            is_identified_by_token: false,
             others: other_servers,
             fallback_notice: Once::new(),
             token,
-            plain_http: PlainHttp::Warn,
+            plain_http: PlainHttp::LoopbackOnly,
             agents,
         })
     }
 
-    /// Sets whether sending the token over plain HTTP prints a warning.
+    /// Sets whether the token may be sent to another machine over plain HTTP.
     pub(crate) fn plain_http(self, plain_http: PlainHttp) -> Self {
         Self { plain_http, ..self }
     }
@@ -234,11 +239,11 @@ impl Client {
     /// Sends a request to the first server that accepts it. Fails if no server responds, or if the last one
     /// tried rejects the request.
     pub fn send(&self, outgoing: OutgoingRequest<'_>) -> Result<RawResponse, ClientError> {
-        let mut failed_attempts = Vec::new();
-        let (mut rejection, mut hint) = (None, NO_NODE_HINT);
+        let mut failures = FailedAttempts::default();
         let in_flight = self.track_request(&outgoing);
-        for (index, server) in self.in_order() {
-            if rejection.is_some() && index >= self.explicit_count && outgoing.method != Method::GET {
+        for (index, server) in self.in_order()? {
+            if failures.rejection.is_some() && index >= self.explicit_count && outgoing.method != Method::GET
+            {
                 // Another node would repeat the cluster's temporary rejection, and just as slowly.
                 break;
             }
@@ -254,23 +259,19 @@ impl Client {
                 }
                 Ok(reply) => match error_from_reply(&reply) {
                     ClientError::Rejected { problem, hint } if can_retry_elsewhere(&problem) => {
-                        rejection = Some(ClientError::Rejected { problem, hint });
+                        failures.add_rejection(server, ClientError::Rejected { problem, hint });
                     }
                     error => return Err(error),
                 },
                 Err(error) if not_sent(&error) || outgoing.method == Method::GET => {
-                    hint = transport_hint(&error);
-                    failed_attempts.push(format!("{server}: {error}"));
+                    failures.add_transport_error(server, &error);
                 }
                 Err(error) => {
                     return Err(ClientError::Lost { server: server.clone(), reason: error.to_string() });
                 }
             }
         }
-        Err(rejection.unwrap_or_else(|| ClientError::Unreachable {
-            failure_details: failed_attempts.join("; "),
-            hint,
-        }))
+        Err(failures.into_error())
     }
 
     /// Streams a response body to `output`. There is no total timeout, only `idle_timeout`. On failure, part
@@ -302,38 +303,27 @@ impl Client {
         output: &mut impl Write,
     ) -> Result<(StatusCode, HeaderMap), ClientError> {
         let outgoing = OutgoingRequest { deadline: None, idle_timeout: Some(idle_timeout), ..outgoing };
-        let (mut failed_attempts, mut rejection, mut hint) = (Vec::new(), None, NO_NODE_HINT);
+        let mut failures = FailedAttempts::default();
         let in_flight = self.track_request(&outgoing);
-        for (_, server) in self.in_order() {
+        for (_, server) in self.in_order()? {
             in_flight.set_server(server);
-            let reply = match self.open_to(server, &outgoing) {
-                Ok(reply) if reply.status().as_u16() < 400 => reply,
-                Ok(reply) => match read_response(server, reply).map(|reply| error_from_reply(&reply)) {
-                    Ok(error @ ClientError::Rejected { .. }) => {
-                        rejection = Some(error);
-                        continue;
-                    }
-                    Ok(error) => return Err(error),
-                    Err(error) => {
-                        hint = transport_hint(&error);
-                        failed_attempts.push(format!("{server}: {error}"));
-                        continue;
-                    }
-                },
-                Err(error) => {
-                    hint = transport_hint(&error);
-                    failed_attempts.push(format!("{server}: {error}"));
-                    continue;
+            match self.open_to(server, &outgoing) {
+                Ok(reply) if reply.status().as_u16() < 400 => {
+                    drop(in_flight);
+                    let head = (reply.status(), reply.headers().clone());
+                    return copy_body(server, reply, output).map(|()| head);
                 }
-            };
-            drop(in_flight);
-            let head = (reply.status(), reply.headers().clone());
-            return copy_body(server, reply, output).map(|()| head);
+                reply => match reply
+                    .and_then(|reply| read_response(server, reply))
+                    .map(|reply| error_from_reply(&reply))
+                {
+                    Ok(error @ ClientError::Rejected { .. }) => failures.add_rejection(server, error),
+                    Ok(error) => return Err(error),
+                    Err(error) => failures.add_transport_error(server, &error),
+                },
+            }
         }
-        Err(rejection.unwrap_or_else(|| ClientError::Unreachable {
-            failure_details: failed_attempts.join("; "),
-            hint,
-        }))
+        Err(failures.into_error())
     }
 
     /// Streams the response body from one server to `output`, until it ends or a timeout expires.
@@ -344,9 +334,12 @@ impl Client {
         timeouts: StreamTimeouts,
         output: &mut impl Write,
     ) -> Result<(), ClientError> {
-        let unreachable = |error: ureq::Error| ClientError::Unreachable {
-            failure_details: format!("{server}: {error}"),
-            hint: transport_hint(&error),
+        // This pins the cluster's ID.
+        self.in_order().map(drop)?;
+        let unreachable = |error: ureq::Error| {
+            let mut failures = FailedAttempts::default();
+            failures.add_transport_error(server, &error);
+            failures.into_error()
         };
         let StreamTimeouts { total: deadline, idle: silence } = timeouts;
         let outgoing =
@@ -362,29 +355,16 @@ impl Client {
         copy_body(server, reply, output)
     }
 
-    /// Returns the servers with their indices. The order starts after any server that hangs, because a paused
-    /// node still accepts connections, and a change that was sent to it cannot safely be sent elsewhere.
-    fn in_order(&self) -> impl Iterator<Item = (usize, &String)> {
-        let first = *self.first.get_or_init(|| {
-            let probe =
-                OutgoingRequest::for_endpoint(&HEALTHZ, "", &()).without_token().deadline(PROBE_TIMEOUT);
-            let candidates = self.servers[..self.explicit_count.saturating_sub(1)].iter();
-            let errors = candidates.map_while(|server| self.send_to(server, &probe).err());
-            let timeouts = errors.enumerate().filter(|(_, error)| matches!(error, ureq::Error::Timeout(_)));
-            timeouts.last().map_or(0, |(index, _)| index + 1)
-        });
-        let indexed_servers = || self.servers.iter().enumerate();
-        indexed_servers().skip(first).chain(indexed_servers().take(first))
-    }
-
     /// Starts monitoring a request, to report the cause if it is slow.
     fn track_request(&self, outgoing: &OutgoingRequest<'_>) -> InFlightRequest {
         let server = Arc::new(Mutex::new(self.servers.first().cloned().unwrap_or_default()));
         let (agents, current_server) = (self.agents.clone(), Arc::clone(&server));
         let token = self.token.clone().filter(|_| outgoing.authorized == TokenPolicy::Always);
+        let plain_http = self.plain_http;
         let wait = WaitReporter::with_diagnosis(move |probe_timeout| {
             let server = current_server.lock().clone();
-            slow_request::diagnose(agents.for_server(&server), token.as_deref(), &server, probe_timeout)
+            let token = token.as_deref().filter(|_| plain_http.allows_token(&server));
+            slow_request::diagnose(agents.for_server(&server), token, &server, probe_timeout)
         });
         InFlightRequest { server, _wait: wait }
     }
@@ -414,9 +394,13 @@ impl Client {
         for (name, value) in &outgoing.headers {
             request = request.header(*name, value);
         }
+        let names_cluster = outgoing.headers.iter().any(|(name, _)| *name == CLUSTER_HEADER);
+        if let Some(id) = self.cluster_for(server).filter(|_| !names_cluster) {
+            request = request.header(CLUSTER_HEADER, id);
+        }
         if let (true, Some(token)) = (with_token, &self.token) {
-            if self.plain_http == PlainHttp::Warn {
-                plain_http::warn_if_unencrypted(server);
+            if !self.plain_http.allows_token(server) {
+                return Err(ureq::Error::RequireHttpsOnly(server.to_owned()));
             }
             request = request.header("authorization", format!("Bearer {token}"));
         }

@@ -19,6 +19,18 @@ pub enum ClientError {
         /// A suggested fix for the last error.
         hint: &'static str,
     },
+    /// The request needs a token, and the connection is not encrypted.
+    #[error(
+        "the token was not sent to {server}, because it could be intercepted. Use an https:// address (start \
+         the node with --http-cert and --http-key), or pass --plain-http if you trust the network"
+    )]
+    Unencrypted { server: String },
+    /// The servers that respond may not belong to the intended cluster.
+    #[error(
+        "{0}; nothing was changed. Correct --server, or pass the intended cluster's ID with --cluster-id. If the \
+         cluster was replaced, run `shardloom login` again"
+    )]
+    WrongCluster(String),
     /// The request was sent, but no response arrived.
     #[error("no response from {server} after sending the request ({reason}); it may have been executed")]
     Lost { server: String, reason: String },
@@ -65,6 +77,7 @@ pub fn as_json(error: &anyhow::Error) -> Value {
                 (problem.code.to_string(), problem.executed.to_string(), problem.retryable)
             }
             Some(ClientError::Unreachable { .. }) => ("unreachable".to_owned(), "no".to_owned(), true),
+            Some(ClientError::WrongCluster(_)) => ("wrong-cluster".to_owned(), "no".to_owned(), false),
             Some(ClientError::Lost { .. }) => ("no-answer".to_owned(), "unknown".to_owned(), false),
             Some(ClientError::ReplyPending { location, .. }) => {
                 report["location"] = location.as_str().into();
@@ -118,7 +131,50 @@ pub fn parse_error_response(server: &str, status: u16, body: &[u8]) -> ClientErr
 
 /// Returns whether the node explicitly did not execute the request, and another node might.
 pub fn can_retry_elsewhere(problem: &Problem) -> bool {
-    problem.status == 503 && problem.executed == "no"
+    problem.status == 503 && problem.executed == "no" || problem.is(Code::WrongCluster)
+}
+
+/// The failures of one request on several servers.
+#[derive(Default)]
+pub(crate) struct FailedAttempts {
+    details: Vec<String>,
+    hint: Option<&'static str>,
+    unencrypted_server: Option<String>,
+    has_other_cluster: bool,
+    /// The last error of a node of the intended cluster.
+    pub(crate) rejection: Option<ClientError>,
+}
+
+impl FailedAttempts {
+    pub(crate) fn add_transport_error(&mut self, server: &str, error: &ureq::Error) {
+        if matches!(error, ureq::Error::RequireHttpsOnly(_)) {
+            self.unencrypted_server.get_or_insert_with(|| server.to_owned());
+        }
+        self.hint = Some(transport_hint(error));
+        self.details.push(format!("{server}: {error}"));
+    }
+
+    pub(crate) fn add_rejection(&mut self, server: &str, error: ClientError) {
+        match error {
+            ClientError::Rejected { problem, .. } if problem.is(Code::WrongCluster) => {
+                self.has_other_cluster = true;
+                self.details.push(format!("{server}: {}", escape_line(&problem.detail)));
+            }
+            error => self.rejection = Some(error),
+        }
+    }
+
+    pub(crate) fn into_error(self) -> ClientError {
+        let failure_details = self.details.join("; ");
+        match (self.rejection, self.unencrypted_server) {
+            (Some(rejection), _) => rejection,
+            (None, Some(server)) => ClientError::Unencrypted { server },
+            (None, None) if self.has_other_cluster => ClientError::WrongCluster(failure_details),
+            (None, None) => {
+                ClientError::Unreachable { failure_details, hint: self.hint.unwrap_or(NO_NODE_HINT) }
+            }
+        }
+    }
 }
 
 /// The hint for when no node is listening.
@@ -174,6 +230,7 @@ pub fn not_sent(error: &ureq::Error) -> bool {
         ureq::Error::HostNotFound
         | ureq::Error::ConnectionFailed
         | ureq::Error::BadUri(_)
+        | ureq::Error::RequireHttpsOnly(_)
         | ureq::Error::Tls(_)
         | ureq::Error::Rustls(_)
         | ureq::Error::Timeout(ureq::Timeout::Connect | ureq::Timeout::Resolve) => true,

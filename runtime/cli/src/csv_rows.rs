@@ -1,6 +1,6 @@
 //! Splits CSV text into rows, with the delimiter that it declares or uses.
 
-use anyhow::{bail, ensure};
+use anyhow::{Context, bail};
 use csv::{ReaderBuilder, StringRecord};
 
 pub(crate) const DELIMITERS: [u8; 4] = *b",;\t|";
@@ -10,6 +10,8 @@ pub(crate) const SAMPLE_ROWS: usize = 100;
 pub(crate) struct CsvRow {
     pub(crate) line: usize,
     pub(crate) cells: StringRecord,
+    /// One entry per cell.
+    pub(crate) is_quoted: Vec<bool>,
 }
 
 /// Returns the rows that are not blank. Fails if the delimiter is ambiguous.
@@ -67,26 +69,24 @@ fn read_rows(text: &str, delimiter: u8) -> impl Iterator<Item = anyhow::Result<C
         let previous = &text[counted..text.len() - source.len()];
         line += previous.matches(['\r', '\n']).count() - previous.matches("\r\n").count();
         counted += previous.len();
-        ensure!(has_closed_quotes(source, &cells), "line {line}: a quote is not closed, or text follows it");
-        Ok(CsvRow { line, cells })
+        let is_quoted = find_quoted(source, &cells)
+            .with_context(|| format!("line {line}: a quote is not closed, or text follows it"))?;
+        Ok(CsvRow { line, cells, is_quoted })
     });
     rows.filter(|row| !row.as_ref().is_ok_and(|row| row.cells.iter().all(is_blank)))
 }
 
-/// The parser accepts any quoting, so a stray quote would merge rows silently.
-fn has_closed_quotes(mut source: &str, cells: &StringRecord) -> bool {
-    for cell in cells {
-        let mut length = cell.len();
-        if source.starts_with('"') {
-            let quoted = format!("\"{}\"", cell.replace('"', "\"\""));
-            if !source.starts_with(&quoted) {
-                return false;
-            }
-            length = quoted.len();
+/// Returns which cells are quoted, or `None` for a stray quote, with which the parser would merge rows silently.
+fn find_quoted(mut source: &str, cells: &StringRecord) -> Option<Vec<bool>> {
+    let check = |cell: &str| {
+        let quoted = source.starts_with('"').then(|| format!("\"{}\"", cell.replace('"', "\"\"")));
+        if quoted.as_ref().is_some_and(|quoted| !source.starts_with(quoted)) {
+            return None;
         }
-        source = source.get(length + 1..).unwrap_or_default();
-    }
-    true
+        source = source.get(quoted.as_ref().map_or(cell.len(), String::len) + 1..).unwrap_or_default();
+        Some(quoted.is_some())
+    };
+    cells.iter().map(check).collect()
 }
 
 pub(crate) fn is_blank(cell: &str) -> bool {

@@ -3,7 +3,7 @@
 //!
 //! An option with the same name as a spec field is copied to that field automatically.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::path::PathBuf;
 
@@ -11,7 +11,7 @@ use anyhow::{Context, bail};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use shardloom_api::manifest::Manifest;
+use shardloom_api::manifest::{InheritedField, Manifest};
 use shardloom_protocol::admission::{AuthMode, HostName, KeyLimit};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::grant::Grant;
@@ -51,10 +51,10 @@ pub(crate) struct DeployOptions {
     #[arg(long, conflicts_with = "reuse")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) stream: bool,
-    /// Scope of the state that a call can access. The default is `shard`.
+    /// Scope of the state that a call can access.
     ///
-    /// With `shard`, a call sees all of the workload's state on its shard. With `object`, each key has its
-    /// own state.
+    /// With `object`, each key has its own state. With `shard`, a call sees all of the workload's state on its
+    /// shard. A workload with state keeps its scope. A new one has that of the component's project, or `object`.
     #[arg(long, value_name = "shard|object")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) state_scope: Option<StateScope>,
@@ -80,12 +80,14 @@ pub(crate) struct DeployOptions {
     #[arg(long, value_name = "METHOD")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) interrupting: Vec<String>,
-    /// Authentication required to call the workload. The default is `open`.
+    /// Authentication required to call the workload. A new workload has `local`, and a new gateway `open`.
     ///
     /// `open` allows any client that can reach a node. `token` requires a cluster token, such as one from
-    /// `shardloom token create --role caller`. `jwt:ISSUER` requires a JSON Web Token from that issuer. The
-    /// token's audience must be the workload name. Use `jwt:ISSUER#AUDIENCE` for a different audience.
-    #[arg(long, value_name = "open|token|jwt:ISSUER")]
+    /// `shardloom token create --role caller`. `local` also allows clients without a token on a node's own
+    /// machine. `named-token` requires an admin's token, or one that names the workload, as `token` does behind a
+    /// gateway. `jwt:ISSUER` requires a JSON Web Token from that issuer. The token's audience must be the
+    /// workload name. Use `jwt:ISSUER#AUDIENCE` for a different audience.
+    #[arg(long, value_name = "open|local|token|named-token|jwt:ISSUER")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) callers: Option<AuthMode>,
     /// Reject client calls to this method or path. Can be repeated.
@@ -104,7 +106,7 @@ pub(crate) struct DeployOptions {
     /// the text before their first slash. Other separators also work.
     #[arg(long = "key-limit", value_name = "KEYS=CALLS")]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(crate) key_limits: Vec<KeyLimit>,
+    pub(crate) key_limits: Option<Vec<KeyLimit>>,
     /// Default call timeout, such as `500ms`, `60s` or `1m`. Used if a call does not set its own.
     ///
     /// Above a minute, it also sets how long any call, timer or message may wait, for example for a response.
@@ -129,7 +131,7 @@ pub(crate) struct DeployOptions {
     /// errors list the options in different orders.
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
-    pub(crate) host_only: Vec<String>,
+    pub(crate) host_only: Option<Vec<String>>,
     /// Allowed CORS origin, such as `https://shop.example`, or `*` for any. Can be repeated.
     ///
     /// Applies to `wasi:http` components. Nodes answer preflight requests from this origin, and add CORS
@@ -180,6 +182,17 @@ impl DeployOptions {
             }
         }
         Ok(DeployOptions::deserialize(merged_json)?)
+    }
+
+    /// Returns the inherited fields that these options set, even if to their default.
+    pub(crate) fn stated_fields(&self) -> BTreeSet<InheritedField> {
+        let fields = [
+            (InheritedField::StateScope, self.state_scope.is_some()),
+            (InheritedField::Callers, self.callers.is_some()),
+            (InheritedField::KeyLimits, self.key_limits.is_some()),
+            (InheritedField::HostOnly, self.host_only.is_some()),
+        ];
+        fields.into_iter().filter_map(|(field, is_stated)| is_stated.then_some(field)).collect()
     }
 
     /// Builds the workload spec for `component`. Fails on an unknown limit, or if a `wasi:http` option is set

@@ -8,8 +8,10 @@ use std::sync::Arc;
 use clap::Args;
 use clap::builder::TypedValueParser;
 use shardloom_api::text::trim_token;
+use shardloom_sharding::ids::ClusterId;
 
 use crate::client::{Client, ClientError};
+use crate::hints::{self, TargetFlag};
 use crate::output::Output;
 use crate::plain_http::PlainHttp;
 use crate::token_file::read_token_file;
@@ -26,6 +28,16 @@ pub struct Global {
     #[arg(long, global = true, env = "SHARDLOOM_SERVER", value_delimiter = ',', value_name = "URL",
           default_value = SERVER_DEFAULT, help_heading = "Global options")]
     server: Vec<String>,
+    /// Use only nodes of the cluster with this ID, as `shardloom status` shows it. Defaults to the cluster of the
+    /// first URL in `--server`.
+    #[arg(
+        long = "cluster-id",
+        global = true,
+        env = "SHARDLOOM_CLUSTER_ID",
+        value_name = "ID",
+        help_heading = "Global options"
+    )]
+    cluster_id: Option<ClusterId>,
     /// Trust only the certificates in this PEM file for HTTPS.
     #[arg(
         long,
@@ -35,7 +47,7 @@ pub struct Global {
         help_heading = "Global options"
     )]
     pub(crate) ca_cert: Option<PathBuf>,
-    /// Do not warn when sending a token to another machine over plain HTTP. Use only on a trusted network.
+    /// Allow sending a token to another machine over plain HTTP. Use only on a trusted network.
     #[arg(
         long,
         global = true,
@@ -64,13 +76,14 @@ impl Global {
     /// Returns a client that uses only the specified servers, and no other nodes of their cluster.
     pub fn client_without_fallback(&self) -> Result<Client, ClientError> {
         let token = std::env::var("SHARDLOOM_ADMIN_TOKEN").ok().filter(|token| !token.is_empty());
-        self.client_with_token(token.as_deref().map(trim_token))
+        Ok(self.client_with_token(token.as_deref().map(trim_token))?.identified_by_token())
     }
 
     /// Returns a client that uses `token`, or else the token in the user's credentials.
     pub(crate) fn client_with_token(&self, token: Option<String>) -> Result<Client, ClientError> {
-        let plain_http = if self.plain_http { PlainHttp::Allowed } else { PlainHttp::Warn };
-        Ok(self.client_at(ADDRESS_DEFAULT, token)?.plain_http(plain_http))
+        let plain_http = if self.plain_http { PlainHttp::Allowed } else { PlainHttp::LoopbackOnly };
+        let cluster = self.cluster_id.map(|id| id.to_string());
+        Ok(self.client_at(ADDRESS_DEFAULT, token)?.plain_http(plain_http).in_cluster(cluster))
     }
 
     /// Returns a client for the specified servers or, if none were specified, for the local node at `local`.
@@ -96,6 +109,35 @@ impl Global {
     /// Returns a client for one node, without an explicit token. For public endpoints.
     pub fn client_for_server(&self, server: &str) -> Result<Client, ClientError> {
         Client::open(&[server.to_owned()], None, self.ca_cert.as_deref())
+    }
+
+    /// Makes the commands in this process's hints reach the same cluster.
+    pub fn apply_to_hints(&self) {
+        let env = |name| std::env::var(name).ok();
+        let flag = |name, variable, value: Option<String>| {
+            value.map(|value| TargetFlag {
+                name,
+                is_inherited: env(variable).as_ref() == Some(&value),
+                value,
+            })
+        };
+        let servers = self.server.join(",");
+        let is_default = servers == SERVER_DEFAULT && env("SHARDLOOM_SERVER").is_none();
+        let flags = [
+            flag("--server", "SHARDLOOM_SERVER", (!is_default).then_some(servers)),
+            flag("--cluster-id", "SHARDLOOM_CLUSTER_ID", self.cluster_id.map(|id| id.to_string())),
+            flag(
+                "--ca-cert",
+                "SHARDLOOM_CA_CERT",
+                self.ca_cert.as_ref().map(|path| path.display().to_string()),
+            ),
+            self.plain_http.then(|| TargetFlag {
+                name: "--plain-http",
+                value: String::new(),
+                is_inherited: env("SHARDLOOM_PLAIN_HTTP").is_some(),
+            }),
+        ];
+        hints::set_target(flags.into_iter().flatten().collect());
     }
 
     /// Returns the writer for command results.

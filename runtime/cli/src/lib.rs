@@ -11,7 +11,6 @@
 // These macros panic if the reader has closed the pipe.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-mod access_changes;
 mod agents;
 mod bars;
 pub mod client;
@@ -19,10 +18,12 @@ pub mod client_error;
 mod commands;
 mod compiled_function;
 mod csv_rows;
+pub mod damaged_components;
 mod deploy_options;
 pub mod descriptors;
 mod duration;
 mod global;
+mod hints;
 mod listed_projects;
 mod local_sql;
 mod node_selector;

@@ -50,6 +50,6 @@ fn open_listed(directory: &Path) -> anyhow::Result<Project> {
         Some(AuthMode::Jwt { .. }) => {
             bail!("{file}: a gateway cannot call a workload that requires a JWT; use `callers = \"token\"`")
         }
-        Some(AuthMode::Open | AuthMode::Token) => Ok(project),
+        Some(_) => Ok(project),
     }
 }

@@ -37,9 +37,10 @@ pub(crate) fn invocation(
 /// Returns the command that aborts an operation, followed by its effect. Use this in every message that
 /// suggests that command, because the effect depends on the operation's phase.
 pub(crate) fn abort_advice(operation: &AdminOperation) -> String {
-    let effect = match (operation.summary.kind, operation.replaces_state) {
+    let effect = match (operation.summary.kind, operation.abort_deletes_state()) {
         (OperationType::Backup, _) => "deletes nothing",
         (OperationType::ToObjects, false) => "redeploys the workload with its state unchanged",
+        (_, false) => "returns its workloads to their previous state",
         _ => "leaves its workloads without state",
     };
     format!("`shardloom operations abort {}`, which {effect}", operation.summary.id)
@@ -85,7 +86,7 @@ pub(crate) fn confirm_and_abort(
     reader: PromptMode,
 ) -> anyhow::Result<()> {
     let id = operation.summary.id;
-    if operation.replaces_state {
+    if operation.abort_deletes_state() {
         let mut warning = consequence(operation);
         // Without a prompt, the abort proceeds, and the operation can no longer be resumed.
         if reader == PromptMode::Interactive {
@@ -105,11 +106,12 @@ pub(crate) fn confirm_and_abort(
 fn consequence(operation: &AdminOperation) -> String {
     let names = operation.summary.workloads.join(", ");
     let directory = operation.directory.as_deref().unwrap_or("its backup");
-    match (operation.summary.kind, operation.replaces_state) {
+    match (operation.summary.kind, operation.abort_deletes_state()) {
         (OperationType::Backup, _) => "No files were removed.".to_owned(),
         (OperationType::ToObjects, false) => {
             format!("{names} is serving with its previous version and state.")
         }
+        (_, false) => format!("The state and versions of {names} are as they were before the restore."),
         _ if names.is_empty() => "This deletes the rows that were restored so far.".to_owned(),
         _ => format!(
             "This leaves {names} undeployed and without state. `shardloom restore --workload` can restore it \

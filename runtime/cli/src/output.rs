@@ -9,6 +9,7 @@ use serde_json::Value;
 
 use shardloom_api::text::{escape_json, escape_multiline};
 
+use crate::hints::retarget;
 use crate::terminal::{LineStyle, colorize};
 
 /// How long an exiting process waits for its final message to be written.
@@ -33,8 +34,22 @@ impl Output {
         self.print_colored(value, text, |_| LineStyle::Plain)
     }
 
+    /// Like [`Output::print`], for stored data. It leaves text that resembles a suggested command unchanged.
+    pub(crate) fn print_data(&self, value: &Value, text: impl FnOnce() -> String) -> anyhow::Result<()> {
+        self.print_styled(value, text, |_| LineStyle::Plain)
+    }
+
     /// Like [`Output::print`], but colours each line by its severity.
     pub(crate) fn print_colored(
+        &self,
+        value: &Value,
+        text: impl FnOnce() -> String,
+        line_style: impl Fn(&str) -> LineStyle,
+    ) -> anyhow::Result<()> {
+        self.print_styled(value, || retarget(&text()).into_owned(), line_style)
+    }
+
+    fn print_styled(
         &self,
         value: &Value,
         text: impl FnOnce() -> String,
@@ -70,7 +85,7 @@ impl Output {
 
 /// Prints a line to stderr, ignoring write errors.
 pub fn print_stderr(message: impl Display) {
-    let _ = writeln!(io::stderr(), "{message}");
+    let _ = writeln!(io::stderr(), "{}", retarget(&message.to_string()));
 }
 
 /// Prints a line to stdout, ignoring write errors, for commands that keep running without a reader.
@@ -80,9 +95,11 @@ pub fn print_stdout(message: impl Display) {
 
 /// Prints the reason for exiting to stderr. A stalled reader does not keep the process from exiting.
 pub fn print_final(message: String) {
+    // The flags could contain quotes, which would break a JSON report.
+    let message = if message.starts_with('{') { message } else { retarget(&message).into_owned() };
     let (done_sender, done_receiver) = sync_channel(1);
     std::thread::spawn(move || {
-        print_stderr(message);
+        let _ = writeln!(io::stderr(), "{message}");
         let _ = done_sender.send(());
     });
     let _ = done_receiver.recv_timeout(FINAL_MESSAGE_WAIT);

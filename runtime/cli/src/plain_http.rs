@@ -1,10 +1,8 @@
-//! Chooses between HTTPS and plain HTTP, and warns when a token is sent over the network unencrypted.
+//! Chooses between HTTPS and plain HTTP, and keeps tokens from crossing the network unencrypted.
 
-use std::sync::Once;
 use std::time::Duration;
 
 use crate::agents::{Agents, is_loopback};
-use crate::bars;
 use crate::waiting::WaitReporter;
 
 /// Timeout for probing whether a node has a certificate.
@@ -13,30 +11,20 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Policy for sending a token unencrypted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum PlainHttp {
-    /// Send it, with a warning.
-    Warn,
+    /// Send it only to this machine.
+    LoopbackOnly,
     /// The user has declared the network trusted.
     Allowed,
 }
 
-/// Limits the warning to once per process, because a command sends many requests.
-static WARNED: Once = Once::new();
-
-/// Warns if a token sent to `server` would be unencrypted.
-pub(crate) fn warn_if_unencrypted(server: &str) {
-    if is_unencrypted_remote(server) {
-        WARNED.call_once(|| {
-            bars::print_above(format!(
-                "shardloom: warning: your token is sent to {server} unencrypted and could be intercepted. \
-                 Use an https:// address (start the node with --http-cert and --http-key), or pass \
-                 --plain-http if you trust the network"
-            ));
-        });
+impl PlainHttp {
+    pub(crate) fn allows_token(self, server: &str) -> bool {
+        self == PlainHttp::Allowed || !is_unencrypted_remote(server)
     }
 }
 
 fn is_unencrypted_remote(server: &str) -> bool {
-    server.starts_with("http://") && !is_loopback(server)
+    !server.to_ascii_lowercase().starts_with("https://") && !is_loopback(server)
 }
 
 /// Adds a scheme to `server` if it has none. Uses HTTPS for a remote node that has a certificate, whether or
@@ -66,9 +54,13 @@ mod tests {
 
     #[test]
     fn only_remote_http_is_unencrypted() {
-        for server in
-            ["http://10.0.0.2:7080", "http://node-1", "http://[fe80::1]:7080", "http://127.example:1"]
-        {
+        for server in [
+            "http://10.0.0.2:7080",
+            "http://node-1",
+            "HTTP://node-1",
+            "http://[fe80::1]:7080",
+            "http://127.example:1",
+        ] {
             assert!(is_unencrypted_remote(server), "{server}");
         }
         for server in

@@ -3,6 +3,7 @@
 
 mod level_10;
 mod level_11;
+mod level_12;
 mod level_2;
 mod level_3;
 mod level_4;

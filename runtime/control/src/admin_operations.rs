@@ -110,8 +110,7 @@ pub enum OperationError {
     /// Another operation holds a lock.
     #[error(
         "{activity} (operation {id}). Wait for it to finish. If it was interrupted, run \
-         `shardloom operations resume {id}` or `shardloom operations abort {id}`. Aborting leaves the \
-         workloads without state if the operation has started to replace it"
+         `shardloom operations resume {id}` or `shardloom operations abort {id}`"
     )]
     Locked {
         /// The operation that holds the lock.

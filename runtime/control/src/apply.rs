@@ -7,6 +7,7 @@ use crate::audit::AuditEntry;
 use crate::command::ControlCommand;
 use crate::events::Event;
 use crate::legacy;
+use crate::level::LASTING_RULES;
 use crate::operation::ApplyContext;
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::{ChangedShards, ControlState};
@@ -62,8 +63,13 @@ impl ControlState {
         if let Some(name) = command.operation().workload() {
             self.admin_operations.check_unlocked(name)?;
         }
+        let changes_access = command.operation().changes_access();
+        let gateway_targets = (changes_access && active >= LASTING_RULES).then(|| self.gateway_targets());
         let outcome = command.operation().apply(self, context)?;
-        if active >= legacy::ACCESS_IN_LEASES && command.operation().changes_access() {
+        if let Some(previous_targets) = gateway_targets {
+            self.keep_named_tokens(&previous_targets);
+        }
+        if active >= legacy::ACCESS_IN_LEASES && changes_access {
             self.shards.gate_leases_on(context.index);
         }
         Ok(outcome)

@@ -6,7 +6,8 @@
 //!
 //! ```text
 //! name              until its state is deleted for the first time
-//! name:INDEX        from then on, with the control-log index of the last deletion
+//! name:INDEX        from then on, with the control-log index of the last deletion, or the number of the last
+//!                   restore that replaced its state
 //! ```
 
 use std::borrow::Cow;
@@ -29,10 +30,8 @@ impl Erasures {
 
     /// Records the deletion that created a namespace, in case its control log entry is lost.
     pub fn infer_from(&mut self, namespace: &str) {
-        if let Some((name, index)) = namespace.split_once(SEPARATOR)
-            && let Ok(index) = index.parse()
-            && index > self.last(name)
-        {
+        let (name, index) = (workload_of_namespace(namespace), created_at(namespace));
+        if index > self.last(name) {
             self.erase(name.to_owned(), index);
         }
     }
@@ -65,6 +64,11 @@ impl Erasures {
         let name = workload_of_namespace(namespace);
         (self.namespace(name) == namespace).then_some(name)
     }
+}
+
+/// Returns the index of the entry that created a namespace, or 0 for a workload's first namespace.
+pub(crate) fn created_at(namespace: &str) -> u64 {
+    namespace.split_once(SEPARATOR).and_then(|(_, index)| index.parse().ok()).unwrap_or(0)
 }
 
 /// Returns the name of the workload that a namespace belongs to, or used to belong to.

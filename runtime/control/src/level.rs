@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
+use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::saved::SavedWorkloadState;
@@ -22,6 +23,11 @@ pub const LEVEL: FormatLevel = FormatLevel(12);
 pub const LEVEL_FLOOR: FormatLevel = FormatLevel(11);
 /// The oldest level of stored data that this build reads.
 pub const LEVEL_MIN: FormatLevel = FormatLevel(1);
+
+/// Access rules outlast versions, and a workload can have the callers `local` or `named-token`.
+pub const LASTING_RULES: FormatLevel = FormatLevel(12);
+/// A restore of selected workloads keeps their old rows until it ends.
+pub const STAGED_RESTORES: FormatLevel = FormatLevel(12);
 
 /// The maximum size of a value, and of one call's writes, before values could be split into parts.
 const UNDIVIDED_VALUE_BYTES_MAX: u32 = 48 << 10;
@@ -50,6 +56,9 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
         interrupting,
         history_seconds,
     } = spec;
+    if matches!(callers, AuthMode::Local | AuthMode::NamedToken) {
+        return LASTING_RULES;
+    }
     if history_seconds.is_some() || limits.object_bytes.is_some() || limits.history_bytes.is_some() {
         return FormatLevel(11);
     }
@@ -92,6 +101,7 @@ pub fn required_by_saved(saved_name: &SavedWorkloadState) -> FormatLevel {
             .map(|saved_name| required_by_spec(&saved_name.spec))
             .max()
             .unwrap_or(LEVEL_MIN),
+        SavedWorkloadState::Protected { .. } => LASTING_RULES,
         SavedWorkloadState::ObjectsLeft(_) => FormatLevel(5),
         SavedWorkloadState::Undeployed(_) | SavedWorkloadState::Rows => LEVEL_MIN,
     }

@@ -13,6 +13,7 @@
 //! - Records for operators: [`events`], the [`audit`] log, and the [`history`] of each shard.
 
 pub mod access;
+mod access_rules;
 pub mod admin_operations;
 mod apply;
 pub mod audit;

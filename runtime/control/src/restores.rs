@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 
+use crate::erasures::{Erasures, created_at, workload_of_namespace};
+
 /// A step of a restore.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RestoreChange {
@@ -21,8 +23,7 @@ pub enum RestoreChange {
     End { restore: u64 },
     /// Aborts the restore.
     GiveUp { restore: u64 },
-    /// Starts or resumes a restore of selected workloads. Their state is deleted, and all other workloads
-    /// keep running. Requires level 9.
+    /// Starts or resumes a restore of selected workloads. All other workloads keep running. Requires level 9.
     BeginPartial {
         backup: Digest,
         /// The backup's metadata for the selected workloads.
@@ -53,6 +54,19 @@ pub struct Restores {
     /// The restores of selected workloads. Stored in its own snapshot section.
     #[serde(skip)]
     pub partial: PartialRestores,
+    /// Stored in its own snapshot section.
+    #[serde(skip)]
+    pub staging: Staging,
+}
+
+/// The records of staged restores. Such a restore fills a new namespace for each of its workloads, and its last
+/// entry switches to them.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Staging {
+    /// Whether the restore in progress is staged.
+    pub is_active: bool,
+    /// The number of each workload's last aborted restore, whose namespace was never used.
+    pub aborted: BTreeMap<String, u64>,
 }
 
 /// The records of restores that covered only selected workloads.
@@ -76,8 +90,7 @@ pub enum RestoreError {
     /// Only one restore can run at a time.
     #[error(
         "another backup is being restored, or its restore was interrupted: run that restore again, or run \
-         `shardloom restore --abort`. Aborting deletes the restored data and does not recover the data \
-         that it replaced"
+         `shardloom restore --abort`"
     )]
     Another,
     /// The restore has completed or was aborted.
@@ -119,8 +132,34 @@ impl Restores {
     pub fn is_partial(&self) -> bool {
         self.under_way.as_ref().is_some_and(|restore| {
             let first = restore.names.keys().next().and_then(|name| self.partial.of_names.get(name));
-            first.is_some_and(|(number, _)| *number == restore.number)
+            self.staging.is_active || first.is_some_and(|(number, _)| *number == restore.number)
         })
+    }
+
+    /// Returns the restore in progress, if it is staged.
+    pub fn staged(&self) -> Option<&Restore> {
+        self.under_way.as_ref().filter(|_| self.staging.is_active)
+    }
+
+    /// Returns the number of a workload's last aborted staged restore, or 0.
+    pub fn last_aborted(&self, name: &str) -> u64 {
+        self.staging.aborted.get(name).copied().unwrap_or(0)
+    }
+
+    /// Returns the namespaces as they will be when the restore in progress has ended.
+    pub fn switch(&self, mut erasures: Erasures) -> Erasures {
+        if let Some(Restore { number, names, .. }) = self.staged() {
+            names.keys().for_each(|name| erasures.erase(name.clone(), *number));
+        }
+        erasures
+    }
+
+    /// Returns whether the rows of a namespace will never be read again. It is safe to ask with an outdated
+    /// state, because a namespace that a later entry has created does not count.
+    pub fn is_discarded(&self, erasures: &Erasures, namespace: &str) -> bool {
+        let (name, created) = (workload_of_namespace(namespace), created_at(namespace));
+        let current = erasures.last(name);
+        created < current || (current < created && created <= self.last_aborted(name))
     }
 
     /// Returns whether a workload must wait for a restore to end. Until then it cannot be called or changed,
@@ -162,5 +201,27 @@ impl Restores {
     /// Returns the restore with this number. Fails if it is not in progress.
     pub fn running(&self, restore: u64) -> Result<&Restore, RestoreError> {
         self.under_way.as_ref().filter(|current| current.number == restore).ok_or(RestoreError::Over)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn outdated_state_discards_only_older_namespaces() {
+        let (restores, mut states) = (Restores::default(), vec![Erasures::default()]);
+        for index in [7, 12, 100] {
+            let mut next = states.last().unwrap().clone();
+            next.erase("w".into(), index);
+            states.push(next);
+        }
+        for (seen, state) in states.iter().enumerate() {
+            for (created, later) in states.iter().enumerate() {
+                let is_discarded = restores.is_discarded(state, &later.namespace("w"));
+                assert_eq!(is_discarded, created < seen, "{seen} {created}");
+            }
+            assert!(!restores.is_discarded(state, "other"));
+        }
     }
 }

@@ -22,7 +22,8 @@ impl ControlState {
             let newest = self.retired.get(name).copied().unwrap_or(0);
             let key_from = self.keys_left_by.get(name).cloned();
             let undeployed = UndeployedWorkload { newest, shard_function: *function, key_from };
-            (name.clone(), SavedWorkloadState::undeployed(undeployed, self.undeployed_scope(name)))
+            let (scope, rules) = (self.undeployed_scope(name), self.lasting_rules(name));
+            (name.clone(), SavedWorkloadState::undeployed(undeployed, scope, rules))
         });
         let converting_names = self.admin_operations.converting();
         let converting_names = converting_names

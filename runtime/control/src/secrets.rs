@@ -48,12 +48,15 @@ pub struct Secret {
     pub sealed: SealedValue,
     /// The index of the entry that set the secret.
     pub since: u64,
+    /// The workload for which the secret was set and encrypted, if another one inherits it.
+    #[serde(skip)]
+    pub inherited_from: Option<String>,
 }
 
 /// The secrets of one workload.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkloadSecrets {
-    /// The index of the last entry that changed the secrets. Guests started before it have outdated values.
+    /// Identifies the last change of the secrets. Guests that started under another one have outdated values.
     pub changed: u64,
     pub by_name: BTreeMap<String, Secret>,
 }
@@ -82,6 +85,21 @@ impl Secrets {
         self.of.get(workload).cloned().unwrap_or_default()
     }
 
+    /// Returns the secrets of `workload` together with those of `source`. Of two with one name, the newer counts.
+    pub fn with_inherited(&self, workload: &str, source: &str) -> Arc<WorkloadSecrets> {
+        let (mut secrets, inherited) = (self.for_workload(workload), self.for_workload(source));
+        let combined = Arc::make_mut(&mut secrets);
+        // The greater index would stay the same when the other workload loses its last secret.
+        combined.changed ^= inherited.changed.rotate_left(u64::BITS / 2);
+        for (name, secret) in &inherited.by_name {
+            if combined.by_name.get(name).is_none_or(|own| own.since < secret.since) {
+                let secret = Secret { inherited_from: Some(source.to_owned()), ..secret.clone() };
+                combined.by_name.insert(name.clone(), secret);
+            }
+        }
+        secrets
+    }
+
     /// Returns the secrets of all workloads that have a value.
     pub fn all(&self) -> impl Iterator<Item = &Secret> {
         self.of.values().flat_map(|secrets| secrets.present().map(|(_, secret)| secret))
@@ -108,7 +126,7 @@ impl Secrets {
         }
         for (name, sealed) in set {
             if !sealed.is_missing() || !by_name.contains_key(&name) {
-                by_name.insert(name, Secret { sealed, since: index });
+                by_name.insert(name, Secret { sealed, since: index, inherited_from: None });
             }
         }
         if by_name.len() > SECRETS_MAX {

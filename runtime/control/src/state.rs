@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
+use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_sharding::change::Change;
@@ -118,6 +119,9 @@ pub struct ControlState {
     /// The undeployed workloads that used object scope.
     #[serde(skip)]
     pub objects_left: BTreeSet<String>,
+    /// The access rules of each undeployed workload that had any.
+    #[serde(skip)]
+    pub rules_left: BTreeMap<String, AccessRules>,
     /// The workloads whose state was deleted, and when.
     #[serde(skip)]
     pub erasures: Erasures,
@@ -179,6 +183,7 @@ impl ControlState {
             left_by: BTreeMap::new(),
             keys_left_by: BTreeMap::new(),
             objects_left: BTreeSet::new(),
+            rules_left: BTreeMap::new(),
             erasures: Erasures::default(),
             backups: BTreeMap::new(),
             last_backup_unix_ms: None,

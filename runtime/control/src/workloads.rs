@@ -44,6 +44,7 @@ impl ControlState {
             }
             None => {
                 self.clear_undeployed_placement(name);
+                self.rules_left.remove(name);
                 let new_workload = Workload::new(self.retired.remove(name).unwrap_or(0), index, spec.clone());
                 let version = new_workload.newest;
                 self.workloads.insert(name.to_owned(), new_workload);
@@ -146,11 +147,25 @@ impl ControlState {
         self.objects_left.remove(name);
     }
 
-    /// Undeploys a workload, and retains its state.
+    /// Deploys a workload that a restore or a conversion has held, under the rules that its state has left.
+    pub(crate) fn reinstate(&mut self, name: String, mut workload: Workload, mut labels: Labels) {
+        if let Some(rules) = self.rules_left.remove(&name) {
+            workload.restrict(&rules);
+            labels.extend(rules.require_labels);
+        }
+        self.exclusions.set_required_labels(&name, labels);
+        self.clear_undeployed_placement(&name);
+        self.retired.remove(&name);
+        self.workloads.insert(name, workload);
+    }
+
+    /// Undeploys a workload, and retains its state and its access rules.
     pub(crate) fn undeploy(&mut self, index: u64, name: &str) -> Result<(), ControlRejection> {
+        let rules = self.lasting_rules(name);
         let Some(workload) = self.workloads.remove(name) else {
             return Err(ControlRejection::UnknownWorkload { name: name.to_owned() });
         };
+        self.leave_rules(name, rules);
         self.exclusions.set_required_labels(name, Labels::new());
         if self.level() < legacy::STATES_PAUSE {
             self.paused.remove(name);
@@ -174,6 +189,7 @@ impl ControlState {
         let _ = self.undeploy(index, name);
         // No state remains, so the next deploy may use any placement.
         self.clear_undeployed_placement(name);
+        self.rules_left.remove(name);
         self.movable.remove(name);
         self.paused.remove(name);
         self.secrets.remove_workload(name);

@@ -34,7 +34,7 @@ use crate::world::World;
 const CODE_MAGIC: &[u8; 8] = b"SHLMCODE";
 /// The start of the names of SQLite's code files.
 const SQLITE_PREFIX: &str = "sqlite-";
-const CODE_VERSION: u32 = 1;
+const CODE_VERSION: u32 = 2;
 const CODE_HEADER_BYTES: usize = 8 + 4 + 32 + 4;
 
 /// The world-writable permission bit.

@@ -1,11 +1,15 @@
 //! Calls to shard handlers that export `async-handler`.
 
+pub(crate) mod checkpoint;
+pub(crate) mod memory_exports;
+
 use std::task::Poll;
 
 use futures::future::poll_fn;
 use wasmtime::Store;
 use wasmtime::component::{ComponentExportIndex, InstancePre, TypedFunc};
 
+use self::checkpoint::Checkpoint;
 use crate::bindings::shard_handler::exports::shardloom::shard::handler as wit;
 use crate::guest::Guest;
 use crate::world::ASYNC_HANDLER;
@@ -24,8 +28,11 @@ pub(crate) struct AsyncHandlerPre {
     handle: ComponentExportIndex,
 }
 
-/// The export of an instantiated component.
-pub(crate) struct AsyncHandlerExports(TypedFunc<(wit::Request,), (HandleResult,)>);
+/// The exports of an instantiated component.
+pub(crate) struct AsyncHandlerExports {
+    handle: TypedFunc<(wit::Request,), (HandleResult,)>,
+    pub(crate) checkpoint: Option<Box<Checkpoint>>,
+}
 
 impl AsyncHandlerPre {
     /// Returns `None` if the component does not export the interface.
@@ -48,7 +55,8 @@ impl AsyncHandlerPre {
         store: &mut Store<Guest>,
     ) -> wasmtime::Result<AsyncHandlerExports> {
         let instance = self.pre.instantiate_async(&mut *store).await?;
-        instance.get_typed_func(store, self.handle).map(AsyncHandlerExports)
+        let checkpoint = Checkpoint::new(store, &instance).map(Box::new);
+        Ok(AsyncHandlerExports { handle: instance.get_typed_func(store, self.handle)?, checkpoint })
     }
 }
 
@@ -56,12 +64,15 @@ impl AsyncHandlerExports {
     /// Runs one call. Also returns whether all of the guest's tasks have exited. If not, the instance must be
     /// dropped, because a task would resume in the next call's transaction.
     pub(crate) async fn call(
-        &self,
+        &mut self,
         store: &mut Store<Guest>,
         request: wit::Request,
     ) -> wasmtime::Result<(HandleResult, bool)> {
+        if let Some(checkpoint) = &mut self.checkpoint {
+            checkpoint.prepare(store).await?;
+        }
         let run = store.run_concurrent(async |accessor| {
-            let (result,) = self.0.call_concurrent(accessor, (request,)).await?;
+            let (result,) = self.handle.call_concurrent(accessor, (request,)).await?;
             let mut rounds = 0..EXIT_ROUNDS;
             let is_idle = poll_fn(|context| match accessor.poll_no_interesting_tasks(context) {
                 Poll::Pending if rounds.next().is_some() => {

@@ -108,11 +108,15 @@ const STATUS_OK: u16 = 200;
 
 /// The lowest status that indicates a failure of the component.
 const STATUS_FAILED_MIN: u16 = 500;
+/// The header with which a response of any status discards its call's writes.
+const ROLLBACK_HEADER: &str = "shardloom-rollback";
 
 impl Reply {
     /// Returns whether the call's writes should be committed.
     pub(crate) fn should_commit(&self) -> bool {
-        self.status < STATUS_FAILED_MIN && !self.grpc_failed()
+        self.status < STATUS_FAILED_MIN
+            && !self.grpc_failed()
+            && self.headers.iter().all(|(name, _)| name != ROLLBACK_HEADER)
     }
 
     /// Returns whether this is a failed gRPC call, which still has HTTP status 200. The gRPC status is in the

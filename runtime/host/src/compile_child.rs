@@ -16,13 +16,17 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
 use serde::{Deserialize, Serialize};
+use shardloom_protocol::workload::WorkloadSpec;
 
+use crate::async_handler::memory_exports;
+use crate::declared::DeclaredSettings;
 use crate::engine::EngineKind;
 use crate::function_cache::FunctionCache;
-use crate::outline::outline;
+use crate::outline::{Outline, outline};
 use crate::rejection::ComponentRejection;
 use crate::sql;
 use crate::world::World;
+use crate::world::imports_wasi_0_3;
 
 /// The header that the child receives before the component.
 #[derive(Debug, Serialize, Deserialize)]
@@ -124,6 +128,8 @@ fn compile(
         Ok(outline) => outline,
         Err(rejection) => return Ok(Err(rejection)),
     };
+    let extended = may_need_checkpoints(component, &outline).then(|| memory_exports::with_exports(component));
+    let component = extended.as_ref().and_then(Option::as_deref).unwrap_or(component);
     let functions = Arc::new(FunctionCache::read(cache_files));
     let compile_for = |kind: EngineKind| {
         let engine = kind.new_compiler_engine(Some(Arc::clone(&functions))).map_err(io::Error::other)?;
@@ -147,6 +153,15 @@ fn compile(
         }
         Err(error) => Err(ComponentRejection::Invalid(format!("{error:#}"))),
     })
+}
+
+/// Only the objects of a resident class that can wait keep unsaved changes in memory.
+fn may_need_checkpoints(component: &[u8], outline: &Outline) -> bool {
+    let mut spec = WorkloadSpec::default();
+    if let Ok(settings) = DeclaredSettings::from_component(component) {
+        settings.apply(&mut spec);
+    }
+    spec.resident && imports_wasi_0_3(&outline.imports)
 }
 
 fn compile_sqlite() -> wasmtime::Result<CompileOutput> {

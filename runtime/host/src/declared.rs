@@ -12,6 +12,8 @@ const SECTION: &str = "shardloom-settings";
 /// A section of its own, because released nodes reject unknown settings.
 const METHODS_SECTION: &str = "shardloom-methods";
 const MIGRATIONS_SECTION: &str = "shardloom-migrations";
+/// The section in which a build records its project's `state_scope`, as text. A deploy may override it.
+pub const SCOPE_SECTION: &str = "shardloom-scope";
 
 /// The settings that a component needs in order to work. They grant no access to anything.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
@@ -51,6 +53,11 @@ impl DeclaredSettings {
         Ok(serde_json::from_slice(json)?)
     }
 
+    /// Returns the methods that the component makes internal.
+    pub fn host_only(&self) -> &BTreeSet<String> {
+        &self.host_only
+    }
+
     /// Adds the settings to a deploy's spec. The spec's own timeout and limits take precedence.
     pub fn apply(self, spec: &mut WorkloadSpec) {
         let DeclaredSettings {
@@ -70,6 +77,11 @@ impl DeclaredSettings {
         spec.timeout_ms = spec.timeout_ms.or(timeout_ms);
         spec.limits = spec.limits.or(limits);
     }
+}
+
+/// Returns the scope that the component's build has recorded.
+pub fn recorded_scope(bytes: &[u8]) -> Option<StateScope> {
+    str::from_utf8(custom_sections(bytes, SCOPE_SECTION).last()?).ok()?.parse().ok()
 }
 
 /// Returns the names of all methods of a class, if its component lists them.

@@ -17,6 +17,7 @@ use tokio::sync::oneshot;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
 
+use crate::async_handler::checkpoint::Checkpoint;
 use crate::async_handler::{AsyncHandlerExports, AsyncHandlerPre, HandleResult};
 use crate::background;
 use crate::bindings::shard_handler as wit;
@@ -345,6 +346,26 @@ impl HandlerInstance {
         self.store.data().has_discarded
     }
 
+    /// Accepts the last call's changes to the instance's memory. With `needs_checkpoint`, the next call starts
+    /// with a copy of the memory, so that it can be [rolled back](Self::roll_back_memory).
+    pub fn commit_memory(&mut self, needs_checkpoint: bool) {
+        if let Some(checkpoint) = self.checkpoint() {
+            checkpoint.commit(needs_checkpoint);
+        }
+    }
+
+    /// Undoes the last call's changes to the instance's memory. Returns false if that is not possible.
+    pub fn roll_back_memory(&mut self) -> bool {
+        !self.dead && self.checkpoint().is_some_and(Checkpoint::roll_back)
+    }
+
+    fn checkpoint(&mut self) -> Option<&mut Checkpoint> {
+        match &mut self.exports {
+            HandlerExports::AsyncShard(exports) => exports.checkpoint.as_deref_mut(),
+            HandlerExports::Shard(_) | HandlerExports::Http(_) => None,
+        }
+    }
+
     async fn run(&mut self, request: Request, deadline: Instant) -> Result<Reply, CallError> {
         let ticker = Arc::clone(&self.ticker);
         let _ticking = ticker.keep_ticking();
@@ -355,7 +376,7 @@ impl HandlerInstance {
         let clock = guest.time_limiter.start(Some(deadline));
         self.store.set_epoch_deadline(1);
         let reply_limits = self.reply_limits;
-        let (store, exports) = (&mut self.store, &self.exports);
+        let (store, exports) = (&mut self.store, &mut self.exports);
         let invocation = async {
             match exports {
                 HandlerExports::Shard(exports) => {

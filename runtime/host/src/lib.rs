@@ -96,7 +96,9 @@ pub use clock::Clock;
 pub use compile::CompileError;
 pub use compile_child::compile_child_main;
 pub use cpu_time::meter_cpu;
-pub use declared::{DeclarationError, DeclaredSettings, declared_methods, declared_migrations};
+pub use declared::{
+    DeclarationError, DeclaredSettings, SCOPE_SECTION, declared_methods, declared_migrations, recorded_scope,
+};
 pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
 pub use guest::InstanceInfo;
 pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHandler};

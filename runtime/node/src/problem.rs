@@ -5,7 +5,7 @@ use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 pub use shardloom_api::Code;
 use shardloom_api::endpoint::encode_segment;
-use shardloom_api::problem;
+use shardloom_api::problem::{self, RejectionReason};
 use shardloom_protocol::call::Executed;
 use shardloom_sharding::ids::{Epoch, NodeId};
 
@@ -30,6 +30,8 @@ pub struct Problem {
     pub retry_after_s: Option<u64>,
     /// RFC 6750 challenge parameters that describe the problem with the presented token.
     pub challenge: Option<String>,
+    /// Set if a class rejected the call before any method ran.
+    pub reason: Option<RejectionReason>,
 }
 
 impl Problem {
@@ -42,6 +44,7 @@ impl Problem {
             epoch: Epoch(0),
             retry_after_s: None,
             challenge: None,
+            reason: None,
         }
     }
 
@@ -102,6 +105,7 @@ impl Problem {
             executed: self.executed.name().to_owned(),
             retryable: self.is_retryable(),
             epoch: self.epoch.0,
+            reason: self.reason,
         }
     }
 }
@@ -111,6 +115,7 @@ impl From<AccessError> for Problem {
         let challenge = match &rejection {
             // No token was presented that could be at fault.
             AccessError::MissingCredentials(_)
+            | AccessError::NotLocal(_)
             | AccessError::NodesOnly
             | AccessError::NodeRemoved
             | AccessError::GatewayDenied { .. }
@@ -118,7 +123,8 @@ impl From<AccessError> for Problem {
             | AccessError::AmbiguousPath => None,
             AccessError::UnknownToken => Some(INVALID_TOKEN.to_owned()),
             AccessError::InsufficientRole { needs, .. } => Some(insufficient_scope(needs.name())),
-            AccessError::OutOfScope { target: OperationTarget::Workload(workload), .. } => {
+            AccessError::OutOfScope { target: OperationTarget::Workload(workload), .. }
+            | AccessError::NotNamed { workload, .. } => {
                 Some(insufficient_scope(&format!("workload:{}", encode_segment(workload))))
             }
             AccessError::OutOfScope { .. } | AccessError::OptionsOutOfScope { .. } => {

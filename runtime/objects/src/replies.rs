@@ -15,11 +15,10 @@
 //! ```
 //!
 //! A fingerprint has 8 bytes for the request and 8 for the caller, because a guest may reply differently to
-//! each caller. The caller is the authenticated identity, if the node has one. Otherwise it is any holder of
-//! the idempotency key, provided that the key is too long to guess, because tokens and cookies get renewed.
-//! With a short key, the caller is identified by its credentials, as it was for all keys before format
-//! level 8. Before level 4, the fingerprint was a single hash of both, or of the request alone for calls
-//! other than wasi:http.
+//! each caller. The caller is the authenticated identity, if the node has one, and otherwise the request's
+//! credentials. Levels 8 to 11 stored no credentials with an idempotency key of 32 bytes or more. Before
+//! level 4, the fingerprint was a single hash of both, or of the request alone for calls other than
+//! wasi:http.
 //!
 //! The oldest replies are evicted when there are too many. The record that a call was executed is retained
 //! for many more calls, because a call that is forgotten entirely would be executed again. Records are
@@ -77,8 +76,6 @@ const NAME_BYTES: usize = 16;
 const OWNER_BYTES: usize = 8;
 /// The size of a fingerprint's request half. The rest identifies the caller.
 const REQUEST_BYTES: usize = 8;
-/// Keys of at least this length are considered unguessable. A UUID has 36 characters, or 32 without hyphens.
-const SECRET_KEY_BYTES: usize = 32;
 
 /// The identity of a call that has an idempotency key.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -87,7 +84,7 @@ pub struct IdempotentCall {
     /// The fingerprint to write.
     fingerprint: [u8; NAME_BYTES],
     /// The fingerprints that earlier format levels stored for the same call.
-    other_fingerprints: [[u8; NAME_BYTES]; 2],
+    other_fingerprints: [[u8; NAME_BYTES]; 3],
     /// A hash of the call's key.
     owner: [u8; OWNER_BYTES],
 }
@@ -132,9 +129,13 @@ impl IdempotentCall {
         let credentials = ["authorization", "cookie"].map(header_values);
         let credentials = credentials.each_ref().map(String::as_bytes);
         let caller = header_values(CALLER);
-        let caller_hash = match caller.is_empty() && key.len() < SECRET_KEY_BYTES {
-            true => digest(&credentials),
-            false => digest(&[caller.as_bytes()]),
+        let api_key = header_values("x-api-key");
+        let identity_hash = digest(&[caller.as_bytes()]);
+        let caller_hash = match (caller.is_empty(), api_key.is_empty()) {
+            (false, _) => identity_hash,
+            // Level 11 reads this form too.
+            (true, true) => digest(&credentials),
+            (true, false) => digest(&[credentials[0], credentials[1], api_key.as_bytes()]),
         };
         let (method, body) = (request.method.as_bytes(), &request.body[..]);
         let (request_hash, legacy) = match &request.http {
@@ -156,9 +157,9 @@ impl IdempotentCall {
             (fingerprint_for(caller_hash), fingerprint_for(digest(&credentials)));
         let (fingerprint, other_fingerprints) = if caller.starts_with(gateway::CALLER_PREFIX) {
             // The users of a gateway have no credentials that would tell them apart.
-            (by_caller, [by_caller; 2])
+            (by_caller, [by_caller; 3])
         } else {
-            (by_caller, [by_credentials, legacy])
+            (by_caller, [by_credentials, fingerprint_for(identity_hash), legacy])
         };
         Some(IdempotentCall { name, fingerprint, other_fingerprints, owner: owner(&request.key) })
     }
@@ -175,7 +176,7 @@ impl IdempotentCall {
     /// Identifies a client's message by the ticket with which the client fetches the reply.
     pub fn for_message(key: &str, ticket: u64) -> IdempotentCall {
         let name = digest(&[key.as_bytes(), b"message", &ticket.to_be_bytes()]);
-        IdempotentCall { name, fingerprint: name, other_fingerprints: [name; 2], owner: owner(key) }
+        IdempotentCall { name, fingerprint: name, other_fingerprints: [name; 3], owner: owner(key) }
     }
 
     /// Looks up the call's record.
@@ -353,9 +354,29 @@ mod tests {
     }
 
     fn call(key: &str) -> IdempotentCall {
-        let headers = vec![(HEADER.to_owned(), key.to_owned())];
+        call_with(key, &[])
+    }
+
+    fn call_with(key: &str, credentials: &[(&str, &str)]) -> IdempotentCall {
+        let headers = credentials.iter().copied().chain([(HEADER, key)]);
+        let headers = headers.map(|(name, value)| (name.to_owned(), value.to_owned())).collect();
         let (key, method, body) = ("k".to_owned(), "add".to_owned(), Bytes::new());
         IdempotentCall::from_request(&GuestRequest { key, method, headers, body, http: None }).unwrap()
+    }
+
+    #[test]
+    fn anonymous_reply_is_bound_to_each_credential() {
+        let uuid = "0b6f9a52-6c1f-4a3e-9d0e-0d5c4f6b7a81";
+        let reply = GuestReply { status: 200, headers: Vec::new(), body: Bytes::new() };
+        for name in ["authorization", "cookie", "x-api-key"] {
+            let mut rows = MemoryState::default();
+            let original = call_with(uuid, &[(name, "ann")]);
+            rows.apply(original.record_reply(&rows, u64::MAX, 1, &reply, Duration::ZERO).unwrap());
+            assert_eq!(original.look_up(&rows).unwrap(), IdempotencyStatus::Replied(1, Some(reply.clone())));
+            for other in [call_with(uuid, &[(name, "ben")]), call(uuid)] {
+                assert_eq!(other.look_up(&rows).unwrap(), IdempotencyStatus::DifferentCaller, "{name}");
+            }
+        }
     }
 
     #[test]

@@ -67,15 +67,21 @@ impl TryFrom<String> for HostName {
     }
 }
 
-/// A workload's authentication mode. Written `open`, `token`, `jwt:ISSUER` or `jwt:ISSUER#AUDIENCE`.
+/// A workload's authentication mode. Written `open`, `local`, `token`, `named-token`, `jwt:ISSUER` or
+/// `jwt:ISSUER#AUDIENCE`. The default is that of a stored spec, and not that of a deploy.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum AuthMode {
     /// Any client that can reach a node.
     #[default]
     Open,
-    /// Any holder of a cluster token, regardless of its role.
+    /// Clients on a node's own machine, and holders of a cluster token.
+    Local,
+    /// Holders of a cluster token that may call the workload.
     Token,
+    /// Admins, and holders of a token that names the workload. While a gateway calls a workload, `Token` means
+    /// the same.
+    NamedToken,
     /// Any holder of a JSON Web Token from this issuer.
     Jwt {
         /// The issuer's URL, from which OpenID Connect discovery finds its keys.
@@ -89,13 +95,26 @@ impl AuthMode {
     pub fn is_default(&self) -> bool {
         *self == AuthMode::default()
     }
+
+    /// Returns whether `other` admits every caller that this mode admits.
+    pub fn is_within(&self, other: &AuthMode) -> bool {
+        match (self, other) {
+            (_, AuthMode::Open)
+            | (AuthMode::Token | AuthMode::NamedToken, AuthMode::Local)
+            | (AuthMode::NamedToken, AuthMode::Token) => true,
+            _ => self == other,
+        }
+    }
 }
 
 /// The text is not a valid authentication mode.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AuthModeError {
     /// The format is not recognized.
-    #[error("{0:?} is not an authentication mode; use open, token, or jwt:ISSUER with the issuer's URL")]
+    #[error(
+        "{0:?} is not an authentication mode; use open, local, token, named-token, or jwt:ISSUER with the \
+         issuer's URL"
+    )]
     Unknown(String),
     /// The issuer's keys could be tampered with in transit.
     #[error("the issuer {0:?} must begin with https:// (http:// is only allowed for localhost)")]
@@ -110,7 +129,9 @@ impl FromStr for AuthMode {
         let Some(issuer_and_audience) = text.strip_prefix("jwt:") else {
             return match text {
                 "open" => Ok(AuthMode::Open),
+                "local" => Ok(AuthMode::Local),
                 "token" => Ok(AuthMode::Token),
+                "named-token" => Ok(AuthMode::NamedToken),
                 _ => Err(AuthModeError::Unknown(text.to_owned())),
             };
         };
@@ -151,7 +172,9 @@ impl fmt::Display for AuthMode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             AuthMode::Open => f.write_str("open"),
+            AuthMode::Local => f.write_str("local"),
             AuthMode::Token => f.write_str("token"),
+            AuthMode::NamedToken => f.write_str("named-token"),
             AuthMode::Jwt { issuer, audience: None } => write!(f, "jwt:{issuer}"),
             AuthMode::Jwt { issuer, audience: Some(audience) } => write!(f, "jwt:{issuer}#{audience}"),
         }

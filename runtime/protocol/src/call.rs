@@ -162,7 +162,7 @@ pub enum ReplySource {
     Before,
 }
 
-/// A failure reported by the guest, with the cases of the `handler` interface.
+/// A failure reported by the guest: a case of the `handler` interface, or a class's rejection.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum GuestFailure {
     /// The request is invalid.
@@ -173,22 +173,31 @@ pub enum GuestFailure {
     Conflict(String),
     /// Any other failure.
     Failed(String),
+    /// A class's `authorize` has denied the caller. Since level 12.
+    Denied(String),
+    /// A class has no such public method. Since level 12.
+    UnknownMethod(String),
 }
 
-/// The guest interface has no cases for these failures, so all SDKs report them with the same words.
 impl GuestFailure {
     /// Returns whether a class's `authorize` has denied the caller.
     pub fn is_denial(&self) -> bool {
-        let GuestFailure::Failed(text) = self else { return false };
-        text == "not authorized to connect" || text.starts_with("not authorized to call ")
+        matches!(self, GuestFailure::Denied(_))
     }
 
     /// Returns whether a class has rejected the call before any method ran.
     pub fn precedes_method(&self) -> bool {
-        let is_unknown_method = |text: &str| {
-            text.contains(" has no public method \"") || text.starts_with("there is no method \"")
-        };
-        self.is_denial() || matches!(self, GuestFailure::Invalid(text) if is_unknown_method(text))
+        matches!(self, GuestFailure::Denied(_) | GuestFailure::UnknownMethod(_))
+    }
+
+    /// Converts a class's rejection to its case of the `handler` interface.
+    #[must_use]
+    pub fn without_reason(self) -> GuestFailure {
+        match self {
+            GuestFailure::Denied(text) => GuestFailure::Failed(text),
+            GuestFailure::UnknownMethod(text) => GuestFailure::Invalid(text),
+            other => other,
+        }
     }
 }
 

@@ -19,6 +19,9 @@ pub enum Credentials {
     Issued(VerifiedClaims),
     /// A gateway on the receiving node.
     Gateway(GatewayCaller),
+    /// A client on the receiving node's machine, with the SHA-256 of any bearer token. Used only for a
+    /// workload with `--callers local`, and so only from level 12.
+    Local(Option<Digest>),
 }
 
 /// The claims of a verified JSON Web Token.

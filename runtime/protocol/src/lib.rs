@@ -4,18 +4,21 @@
 //! In reading order:
 //! - [`envelope`]: the header of every message; [`digest`]: component IDs;
 //! - [`workload`]: a deploy's specification, with [`key_from`], [`grant`], [`origin`] and [`admission`];
-//!   [`placement`]: where its keys are stored; [`gateway`]: workloads without keys;
+//!   [`placement`]: where its keys are stored; [`access_rules`]: who may reach them; [`gateway`] and
+//!   [`durable_objects`]: two kinds of workload;
 //! - [`call`] with [`trailers`]: a forwarded call; [`batch`]: its writes;
 //! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`],
 //!   [`listing`], [`sql`] and [`secret_keys`];
 //! - [`shard_file`]: a shard's state in a backup; [`saved`]: the workloads in a backup;
 //! - [`waits`]: why a timer or a message has not run.
 
+pub mod access_rules;
 pub mod admission;
 pub mod batch;
 pub mod call;
 pub mod credentials;
 pub mod digest;
+pub mod durable_objects;
 pub mod envelope;
 pub mod gateway;
 pub mod grant;

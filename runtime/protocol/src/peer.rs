@@ -191,6 +191,13 @@ pub enum PeerRequest {
     ObjectSizes(SizesRequest),
     /// Lists the workloads whose history was recently cut short by a limit.
     HistoryLosses,
+    /// Flushes the resident objects of a workload, or of all, and makes their calls wait for `close_ms`. A
+    /// later request with the same ID replaces that time.
+    Flush {
+        id: u128,
+        workload: Option<String>,
+        close_ms: u32,
+    },
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::ShardId;
 
+use crate::access_rules::AccessRules;
 use crate::digest::Digest;
 use crate::key_from::KeyFrom;
 use crate::workload::{StateScope, WorkloadSpec};
@@ -26,6 +27,8 @@ pub enum SavedWorkloadState {
     Rows,
     /// The workload was undeployed, and its object-scoped state may remain.
     ObjectsLeft(UndeployedWorkload),
+    /// The workload was undeployed, and its state keeps these access rules. Requires level 12.
+    Protected { remains: UndeployedWorkload, scope: StateScope, rules: Box<AccessRules> },
 }
 
 /// A deployed workload with all its versions.
@@ -75,20 +78,45 @@ pub struct UndeployedWorkload {
 }
 
 impl SavedWorkloadState {
-    /// Returns the variant for an undeployed workload whose state has this scope.
-    pub fn undeployed(remains: UndeployedWorkload, scope: StateScope) -> SavedWorkloadState {
+    /// Returns the variant for an undeployed workload whose state has this scope and these rules.
+    pub fn undeployed(
+        remains: UndeployedWorkload,
+        scope: StateScope,
+        rules: AccessRules,
+    ) -> SavedWorkloadState {
         match scope {
+            _ if !rules.is_default() => {
+                SavedWorkloadState::Protected { remains, scope, rules: Box::new(rules) }
+            }
             StateScope::Shard => SavedWorkloadState::Undeployed(remains),
             StateScope::Object => SavedWorkloadState::ObjectsLeft(remains),
         }
     }
 
+    /// Returns the metadata of an undeployed workload.
+    pub fn remains(&self) -> Option<&UndeployedWorkload> {
+        match self {
+            SavedWorkloadState::Undeployed(remains)
+            | SavedWorkloadState::ObjectsLeft(remains)
+            | SavedWorkloadState::Protected { remains, .. } => Some(remains),
+            SavedWorkloadState::Deployed(_) | SavedWorkloadState::Rows => None,
+        }
+    }
+
     /// Returns the scope of an undeployed workload's remaining state.
     pub fn remaining_scope(&self) -> StateScope {
-        if matches!(self, SavedWorkloadState::ObjectsLeft(_)) {
-            StateScope::Object
-        } else {
-            StateScope::Shard
+        match self {
+            SavedWorkloadState::ObjectsLeft(_) => StateScope::Object,
+            SavedWorkloadState::Protected { scope, .. } => *scope,
+            _ => StateScope::Shard,
+        }
+    }
+
+    /// Returns the access rules of an undeployed workload's remaining state.
+    pub fn remaining_rules(&self) -> AccessRules {
+        match self {
+            SavedWorkloadState::Protected { rules, .. } => AccessRules::clone(rules),
+            _ => AccessRules::default(),
         }
     }
 
@@ -96,9 +124,7 @@ impl SavedWorkloadState {
     pub fn components(&self) -> impl Iterator<Item = Digest> {
         let versions = match self {
             SavedWorkloadState::Deployed(workload) => &workload.versions[..],
-            SavedWorkloadState::Undeployed(_)
-            | SavedWorkloadState::ObjectsLeft(_)
-            | SavedWorkloadState::Rows => &[],
+            _ => &[],
         };
         versions.iter().flat_map(|saved| iter::once(saved.spec.component).chain(saved.spec.shard_function))
     }
@@ -126,6 +152,8 @@ impl SavedWorkload {
             shard_function: spec.and_then(|spec| spec.shard_function),
             key_from: spec.and_then(|spec| Some(spec.http.as_ref()?.key_from.clone())),
         };
-        SavedWorkloadState::undeployed(remains, spec.map_or(StateScope::Shard, |spec| spec.state_scope))
+        let scope = spec.map_or(StateScope::Shard, |spec| spec.state_scope);
+        let rules = spec.map(|spec| AccessRules::new(spec, self.require_labels.clone()));
+        SavedWorkloadState::undeployed(remains, scope, rules.unwrap_or_default())
     }
 }

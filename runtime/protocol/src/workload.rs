@@ -45,13 +45,17 @@ pub struct WorkloadSpec {
     /// Permissions to access external servers or other workloads, such as `http:api.example.com`.
     #[schemars(with = "Vec<String>")]
     pub grants: Vec<Grant>,
-    /// The state that a call can access: the whole shard's (`shard`) or only its key's (`object`).
+    /// The state that a call can access: the whole shard's (`shard`) or only its key's (`object`). A deploy
+    /// that omits it keeps the current scope. For a new workload, it is the one that the build has recorded,
+    /// or `object`.
     #[schemars(with = "String")]
     pub state_scope: StateScope,
     /// Read-only methods, for a workload with object scope. Calls to them run concurrently, even for the same
     /// key.
     pub read_only: BTreeSet<String>,
-    /// The authentication required of callers: `open` (none), `token` (a cluster token) or `jwt:ISSUER`.
+    /// The authentication required of callers: `open` (none), `local` (none on a node's own machine), `token`
+    /// (a cluster token), `named-token` (one that names the workload) or `jwt:ISSUER`. For a new workload, the
+    /// default is `local`, and for a new gateway `open`.
     #[schemars(with = "String")]
     pub callers: AuthMode,
     /// Rate or concurrency limits by key prefix, such as `tenant-a/=100/s`.

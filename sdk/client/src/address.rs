@@ -27,6 +27,12 @@ impl Address {
         self.scheme == Scheme::HTTP
     }
 
+    /// Returns true if the address names this machine.
+    pub(crate) fn is_loopback(&self) -> bool {
+        let host = self.authority.host().trim_start_matches('[').trim_end_matches(']');
+        host.eq_ignore_ascii_case("localhost") || host.parse::<IpAddr>().is_ok_and(|ip| ip.is_loopback())
+    }
+
     /// Returns the URL of `path` on this node.
     pub(crate) fn url(&self, path: PathAndQuery) -> Uri {
         let mut parts = http::uri::Parts::default();

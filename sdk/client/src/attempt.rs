@@ -5,10 +5,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, RETRY_AFTER};
 use http::{HeaderMap, Response, StatusCode};
-use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
+use shardloom_sharding::ids::{ClusterId, Epoch, NodeId, ShardId};
 
 use crate::address::Address;
 use crate::call::{EVENT_STREAM, Place, Reply, RequestTemplate};
+use crate::cluster_pin::{CLUSTER_HEADER, ClusterReport};
 use crate::error::{Executed, Problem, Reason};
 use crate::owners::Owner;
 use crate::pool::{BodyStream, Pool, TransportError};
@@ -28,12 +29,35 @@ const TRANSIENT_STATUSES: [u16; 4] = [429, 502, 503, 504];
 /// Workload errors that use one of those statuses but are permanent.
 const PERMANENT_CODES: [&str; 2] = ["guest-timeout", "no-response"];
 
+/// The code with which a node of another cluster rejects a request.
+const WRONG_CLUSTER: &str = "wrong-cluster";
+/// The statuses of a reply and of a workload's errors. A client stays with the cluster that sent them.
+const FINAL_STATUSES: [u16; 5] = [200, 400, 404, 409, 422];
+
 /// The result of one attempt.
 pub(crate) struct AttemptResult<T = Reply> {
     /// Where the call ran, if the response reports it.
     pub(crate) routing: Option<RoutingInfo>,
+    /// The cluster that the response names.
+    pub(crate) cluster: Option<ClusterReport>,
     /// The reply, or the failure and its cause.
     pub(crate) outcome: Result<T, (AttemptFailure, Reason)>,
+}
+
+impl<T> AttemptResult<T> {
+    /// Discards the response of another cluster. A node sends a final one only if the request had no ID yet,
+    /// or if a proxy has dropped it.
+    pub(crate) fn restrict_to(&mut self, intended: ClusterId, address: &Address) {
+        let Some(report) = self.cluster.filter(|report| report.id != intended) else { return };
+        self.routing = None;
+        if report.is_final {
+            let message = format!("cluster {} accepted a request for cluster {intended}", report.id);
+            self.outcome = Err((
+                AttemptFailure::Lost,
+                unexpected_response(address, StatusCode::MISDIRECTED_REQUEST, &message),
+            ));
+        }
+    }
 }
 
 /// Routing information from the response headers.
@@ -87,7 +111,8 @@ pub(crate) async fn open_feed(
             Reason::Failure(_) => (Executed::RolledBack, true),
             _ => (Executed::No, false),
         };
-        if TRANSIENT_STATUSES.contains(&head.status.as_u16()) && !is_permanent {
+        let is_other_cluster = matches!(&reason, Reason::Problem(problem) if problem.code == WRONG_CLUSTER);
+        if TRANSIENT_STATUSES.contains(&head.status.as_u16()) && !is_permanent || is_other_cluster {
             Err((
                 AttemptFailure::Rejected {
                     retry_after: retry_after(&head.headers),
@@ -106,7 +131,7 @@ pub(crate) async fn open_feed(
             unexpected_response(address, head.status, "not an event stream"),
         ))
     };
-    AttemptResult { routing: routing_info(&head.headers, address), outcome }
+    AttemptResult { routing: routing_info(&head.headers, address), cluster: cluster_report(&head), outcome }
 }
 
 fn from_transport_error<T>(error: TransportError, address: &Address) -> AttemptResult<T> {
@@ -117,15 +142,16 @@ fn from_transport_error<T>(error: TransportError, address: &Address) -> AttemptR
         }
         TransportError::Lost(message) => (AttemptFailure::Lost, Reason::Lost { address, words: message }),
     });
-    AttemptResult { routing: None, outcome }
+    AttemptResult { routing: None, cluster: None, outcome }
 }
 
 fn classify_response(response: Response<Bytes>, address: &Address) -> AttemptResult {
     let (head, body) = response.into_parts();
-    let routing_info = routing_info(&head.headers, address);
+    let (routing_info, cluster) = (routing_info(&head.headers, address), cluster_report(&head));
     if head.status != StatusCode::OK {
         return AttemptResult {
             routing: routing_info,
+            cluster,
             outcome: Err(classify_error(head.status, &head.headers, &body, address)),
         };
     }
@@ -148,7 +174,7 @@ fn classify_response(response: Response<Bytes>, address: &Address) -> AttemptRes
             unexpected_response(address, head.status, "missing or invalid shard headers"),
         )),
     };
-    AttemptResult { routing: routing_info, outcome }
+    AttemptResult { routing: routing_info, cluster, outcome }
 }
 
 fn classify_error(
@@ -162,7 +188,7 @@ fn classify_error(
         // Possibly a proxy's response, so the call may or may not have been forwarded.
         _ => return (AttemptFailure::Lost, unexpected_response(address, status, "no problem document")),
     };
-    let failure = match (problem.executed, problem.retryable) {
+    let failure = match (problem.executed, problem.retryable || problem.code == WRONG_CLUSTER) {
         (Executed::No, true) => AttemptFailure::Rejected {
             retry_after: retry_after(headers),
             scope: if problem.code == "overloaded" { RejectionScope::Shard } else { RejectionScope::Node },
@@ -189,6 +215,11 @@ fn routing_info(headers: &HeaderMap, responder: &Address) -> Option<RoutingInfo>
         owner: Owner { node, epoch },
         address: address.and_then(|value| responder.peer_address(value)),
     })
+}
+
+fn cluster_report(head: &http::response::Parts) -> Option<ClusterReport> {
+    let id = head.headers.get(CLUSTER_HEADER)?.to_str().ok()?.parse().ok()?;
+    Some(ClusterReport { id, is_final: FINAL_STATUSES.contains(&head.status.as_u16()) })
 }
 
 fn media_type(headers: &HeaderMap) -> &str {

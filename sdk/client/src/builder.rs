@@ -7,6 +7,7 @@ use shardloom_sharding::ids::{NodeId, ParseIdError};
 
 use crate::address::{Address, AddressError};
 use crate::client::{Client, Settings};
+use crate::cluster_pin::ClusterPin;
 use crate::map_fetcher::MapFetcher;
 use crate::pool::Pool;
 use crate::routing::{MapRefresher, SharedRouting};
@@ -23,7 +24,9 @@ const ATTEMPT_TIME_MAX: Duration = Duration::from_secs(3);
 pub struct Builder {
     nodes: Vec<String>,
     named_nodes: Vec<(String, String)>,
+    cluster: Option<String>,
     token: Option<String>,
+    allows_plain_http: bool,
     pool: Option<Pool>,
     deadline: Duration,
     attempts_max: u32,
@@ -37,7 +40,7 @@ pub enum BuildError {
     /// A node address is invalid.
     #[error(transparent)]
     Address(#[from] AddressError),
-    /// A node ID is invalid.
+    /// A node ID or the cluster ID is invalid.
     #[error(transparent)]
     Node(#[from] ParseIdError),
     /// No node was given.
@@ -46,6 +49,9 @@ pub enum BuildError {
     /// The connector does not support the scheme of this address.
     #[error("{0} requires `Builder::connector`: the default connector supports only http")]
     Scheme(Address),
+    /// The token would be sent to this address unencrypted.
+    #[error("the token could be intercepted on its way to {0}: use https, or `Builder::plain_http`")]
+    PlainHttp(Address),
     /// The token contains invalid characters.
     #[error("the token contains invalid characters")]
     Token,
@@ -71,7 +77,9 @@ impl Builder {
         Builder {
             nodes: Vec::new(),
             named_nodes: Vec::new(),
+            cluster: None,
             token: None,
+            allows_plain_http: false,
             pool: None,
             deadline: DEADLINE,
             attempts_max: ATTEMPTS_MAX,
@@ -95,9 +103,23 @@ impl Builder {
         self
     }
 
+    /// Sets the cluster's ID, as `shardloom status` shows it. No other cluster then runs a call. By default, the
+    /// client takes the ID from the first reply, and switches if most of its nodes report another one.
+    #[must_use]
+    pub fn cluster(mut self, id: impl Into<String>) -> Builder {
+        self.cluster = Some(id.into());
+        self
+    }
+
+    /// Allows sending the token to another machine over `http`. Use this only on a trusted network.
+    #[must_use]
+    pub fn plain_http(mut self) -> Builder {
+        self.allows_plain_http = true;
+        self
+    }
+
     /// Sets the admin token, which lets the client fetch the shard map and call owners directly from the
-    /// first call. The token is sent to the configured nodes, in plain text over `http`. Calls never include
-    /// it.
+    /// first call. The token is sent only to the configured nodes, and calls never include it.
     #[must_use]
     pub fn token(mut self, token: impl Into<String>) -> Builder {
         self.token = Some(token.into());
@@ -140,6 +162,7 @@ impl Builder {
     pub fn build(self) -> Result<Client, BuildError> {
         let mut nodes = self.nodes.iter().map(|text| text.parse()).collect::<Result<Vec<Address>, _>>()?;
         let routing = SharedRouting::default();
+        routing.lock().pin = ClusterPin::new(self.cluster.as_deref().map(str::parse).transpose()?);
         for (id, address) in &self.named_nodes {
             let (id, address): (NodeId, Address) = (id.parse()?, address.parse()?);
             routing.lock().owners.pin_address(id, address.clone());
@@ -154,8 +177,12 @@ impl Builder {
         let pool = self.pool.unwrap_or_else(Pool::plain);
         let map_refresher = match &self.token {
             Some(token) => {
-                let fetcher = MapFetcher::new(pool.clone(), nodes.clone(), token);
-                Some(MapRefresher::new(fetcher.ok_or(BuildError::Token)?, routing.clone()))
+                let fetcher = MapFetcher::new(pool.clone(), nodes.clone(), token).ok_or(BuildError::Token)?;
+                let exposed = nodes.iter().find(|node| node.is_plain() && !node.is_loopback());
+                if let Some(node) = exposed.filter(|_| !self.allows_plain_http) {
+                    return Err(BuildError::PlainHttp(node.clone()));
+                }
+                Some(MapRefresher::new(fetcher, routing.clone()))
             }
             None => None,
         };
@@ -177,5 +204,13 @@ mod tests {
         assert!(matches!(build_error(Builder::new().named_node("1", "a:1")), BuildError::Node(_)));
         assert!(matches!(build_error(Builder::new().node("https://a:1")), BuildError::Scheme(_)));
         assert_eq!(build_error(Builder::new().node("a:1").token("line\nfeed")), BuildError::Token);
+        assert!(matches!(build_error(Builder::new().node("a:1").cluster("production")), BuildError::Node(_)));
+    }
+
+    #[test]
+    fn token_needs_https_or_loopback() {
+        let builder = |node| Builder::new().node("localhost:1").node(node).token("secret");
+        assert!(matches!(builder("a:1").build(), Err(BuildError::PlainHttp(_))));
+        assert!(builder("a:1").plain_http().build().is_ok() && builder("[::1]:1").build().is_ok());
     }
 }

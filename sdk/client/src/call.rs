@@ -9,8 +9,10 @@ use http::uri::PathAndQuery;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request};
 use http_body_util::Full;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use shardloom_sharding::ids::ClusterId;
 
 use crate::address::Address;
+use crate::cluster_pin::CLUSTER_HEADER;
 use crate::error::CallError;
 
 /// Characters that are percent-encoded in a path. Dots are included so that no proxy treats a key as `..`.
@@ -131,7 +133,7 @@ impl Call {
             headers.insert(IDEMPOTENCY_KEY, HeaderValue::try_from(key).map_err(CallError::invalid_call)?);
         }
         let path = PathAndQuery::try_from(path).map_err(CallError::invalid_call)?;
-        Ok(RequestTemplate { method: Method::POST, path, headers, body: self.body.clone() })
+        Ok(RequestTemplate { method: Method::POST, path, headers, body: self.body.clone(), cluster: None })
     }
 
     /// Encodes the call as a query, which needs no idempotency key.
@@ -152,6 +154,8 @@ pub(crate) struct RequestTemplate {
     path: PathAndQuery,
     headers: HeaderMap,
     body: Bytes,
+    /// The only cluster that may run the request.
+    pub(crate) cluster: Option<ClusterId>,
 }
 
 impl RequestTemplate {
@@ -179,6 +183,9 @@ impl RequestTemplate {
         *request.method_mut() = self.method.clone();
         *request.uri_mut() = address.url(self.path.clone());
         *request.headers_mut() = self.headers.clone();
+        if let Some(id) = self.cluster.and_then(|id| HeaderValue::try_from(id.to_string()).ok()) {
+            request.headers_mut().insert(CLUSTER_HEADER, id);
+        }
         request
     }
 }

@@ -4,11 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
+use shardloom_sharding::ids::ClusterId;
+
 use crate::address::Address;
 use crate::attempt::{AttemptResult, attempt};
 use crate::call::{Call, Reply, RequestTemplate};
 use crate::error::{CallError, Executed, Reason};
 use crate::map_fetcher::MapError;
+use crate::owners::OwnerCache;
 use crate::pool::Pool;
 use crate::retry::{RetryContext, RetryDecision, RetrySafety, RetryState};
 use crate::routing::{MapRefresher, SharedRouting, all_addresses};
@@ -78,7 +81,7 @@ impl Client {
     /// keep it, and send it again. The client and its other calls are unaffected.
     pub async fn call(&self, call: &Call) -> Result<Reply, CallError> {
         let safety = if call.idempotency_key().is_some() { RetrySafety::Safe } else { RetrySafety::Unsafe };
-        self.send(call, &call.to_template()?, safety).await
+        self.send(call, call.to_template()?, safety).await
     }
 
     /// Sends a query: a read-only call that does not wait for other calls. It is routed like a call, and is
@@ -90,13 +93,13 @@ impl Client {
     /// # Cancel safety
     /// This method is cancel safe: it only reads.
     pub async fn ask(&self, query: &Call) -> Result<Reply, CallError> {
-        self.send(query, &query.to_query_template()?, RetrySafety::Safe).await.map_err(CallError::for_query)
+        self.send(query, query.to_query_template()?, RetrySafety::Safe).await.map_err(CallError::for_query)
     }
 
     async fn send(
         &self,
         call: &Call,
-        template: &RequestTemplate,
+        mut template: RequestTemplate,
         safety: RetrySafety,
     ) -> Result<Reply, CallError> {
         let inner = &*self.inner;
@@ -113,8 +116,13 @@ impl Client {
                     return Err(CallError { reason: Reason::Deadline(timeout), executed });
                 }
                 attempts += 1;
-                let result = attempt(&inner.pool, address, template, retry.attempt_time(time_left)).await;
-                self.record_attempt(call, address, &result);
+                // Another cluster would not know that an attempt in doubt has run.
+                if template.cluster.is_none() || retry.overall_outcome(Executed::No) == Executed::No {
+                    template.cluster = self.cluster();
+                }
+                let mut result =
+                    attempt(&inner.pool, address, &template, retry.attempt_time(time_left)).await;
+                self.record_attempt(call, address, &mut result);
                 let (failure, reason) = match result.outcome {
                     Ok(reply) => return Ok(Reply { attempts, ..reply }),
                     Err(error) => error,
@@ -142,15 +150,21 @@ impl Client {
         self.inner.routing.lock().owners.owner_address(workload, key).cloned()
     }
 
+    pub(crate) fn cluster(&self) -> Option<ClusterId> {
+        self.inner.routing.lock().pin.id()
+    }
+
     pub(crate) fn pool(&self) -> &Pool {
         &self.inner.pool
     }
 
     /// Returns the nodes to try, in order.
     pub(crate) fn candidates(&self, call: &Call) -> Vec<Address> {
-        let rotation = self.inner.rotation.fetch_add(1, Ordering::Relaxed);
         let now = Instant::now();
         let routing = self.inner.routing.lock();
+        // Until the cluster is known, concurrent calls must all start with the same node.
+        let is_pinned = routing.pin.id().is_some();
+        let rotation = if is_pinned { self.inner.rotation.fetch_add(1, Ordering::Relaxed) } else { 0 };
         let owner = routing.owners.owner_address(&call.workload, &call.key);
         if let (None, Some(map_refresher)) = (owner, &self.inner.map_refresher) {
             map_refresher.request_refresh(now);
@@ -163,11 +177,23 @@ impl Client {
         )
     }
 
-    /// Updates the routing state from the result of an attempt.
-    pub(crate) fn record_attempt<T>(&self, call: &Call, address: &Address, result: &AttemptResult<T>) {
+    /// Updates the routing state from the result of an attempt, and discards a reply from another cluster.
+    pub(crate) fn record_attempt<T>(&self, call: &Call, address: &Address, result: &mut AttemptResult<T>) {
         let now = Instant::now();
         let mut routing = self.inner.routing.lock();
+        if result
+            .cluster
+            .is_some_and(|report| routing.pin.observe(&self.inner.settings.nodes, address, report))
+        {
+            routing.owners = OwnerCache::default();
+        }
+        if let Some(intended) = routing.pin.id() {
+            result.restrict_to(intended, address);
+        }
+        let is_other_cluster =
+            result.cluster.zip(routing.pin.id()).is_some_and(|(report, id)| report.id != id);
         match &result.outcome {
+            _ if is_other_cluster => routing.cooldowns.mark_unreachable(address, now),
             Err((_, Reason::Unreachable { .. } | Reason::Lost { .. })) => {
                 routing.cooldowns.mark_unreachable(address, now);
                 if let Some(map_refresher) = &self.inner.map_refresher {

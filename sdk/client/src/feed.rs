@@ -137,8 +137,8 @@ impl Feed {
                     self.phase = self.open(failed_node.as_ref()).unwrap_or_else(FeedPhase::Failed);
                 }
                 FeedPhase::Opening(address, opening) => {
-                    let (result, address) = (opening.await, address.clone());
-                    self.client.record_attempt(&self.call, &address, &result);
+                    let (mut result, address) = (opening.await, address.clone());
+                    self.client.record_attempt(&self.call, &address, &mut result);
                     self.phase = match result.outcome {
                         Ok(body) => FeedPhase::Open(Box::new(Connection::new(address, body))),
                         Err((AttemptFailure::Final(executed), reason)) => {
@@ -191,7 +191,8 @@ impl Feed {
 
     /// Connects to the next node. The node that just failed is tried last.
     fn open(&mut self, failed_node: Option<&Address>) -> Result<FeedPhase, CallError> {
-        let template = self.call.to_query_template()?.into_feed(self.last_id())?;
+        let mut template = self.call.to_query_template()?.into_feed(self.last_id())?;
+        template.cluster = self.client.cluster();
         // After a healthy connection, the rest of its round is stale.
         if self.untried_nodes.is_empty() || self.failures == 1 {
             let mut order = self.client.candidates(&self.call);

@@ -48,8 +48,8 @@
 //!
 //! - [`Call`], [`Reply`] and [`CallError`] are a request and its outcomes.
 //! - [`Client`], created by [`Builder`], runs the retry loop.
-//! - `retry` decides whether to retry, `candidates` picks the nodes, and `owners` and `placement` cache the
-//!   shard map. These four use no clock and no I/O.
+//! - `retry` decides whether to retry, `candidates` picks the nodes, `cluster_pin` picks the cluster, and
+//!   `owners` and `placement` cache the shard map. These use no clock and no I/O.
 //! - `attempt` sends one request, `pool` manages connections, `map_fetcher` fetches the shard map, and
 //!   `routing` holds the state that calls share.
 //! - [`Feed`] runs a subscriber's reconnect loop, and `events` parses each [`Update`] from the stream.
@@ -62,6 +62,7 @@ mod builder;
 mod call;
 mod candidates;
 mod client;
+mod cluster_pin;
 mod error;
 mod events;
 mod feed;

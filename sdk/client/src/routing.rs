@@ -8,6 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::address::Address;
 use crate::candidates::Cooldowns;
+use crate::cluster_pin::ClusterPin;
 use crate::map_fetcher::{MapError, MapFetcher};
 use crate::owners::OwnerCache;
 
@@ -15,9 +16,10 @@ use crate::owners::OwnerCache;
 /// part of it anyway.
 const REFRESH_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
-/// Known owners and node cooldowns.
+/// The cluster, its known owners and node cooldowns.
 #[derive(Debug, Default)]
 pub(crate) struct RoutingState {
+    pub(crate) pin: ClusterPin,
     pub(crate) owners: OwnerCache,
     pub(crate) cooldowns: Cooldowns,
 }

@@ -18,11 +18,15 @@ impl Cluster {
         self.deploy_file(&file, name, flags).map(drop)
     }
 
-    /// Deploys a file with the CLI, through any node, and returns the command's stdout.
+    /// Deploys a file with the CLI, through any node, and returns the command's stdout. A component is open
+    /// unless `flags` sets its callers, because many tests call from behind a proxy or another network.
     pub fn deploy_file(&self, file: &Path, name: &str, flags: &[&str]) -> Result<String> {
-        let file = file.display().to_string();
-        let mut args = vec!["deploy", file.as_str(), "--name", name];
+        let path = file.display().to_string();
+        let mut args = vec!["deploy", path.as_str(), "--name", name];
         args.extend(flags);
+        if file.is_file() && !flags.iter().any(|flag| flag.starts_with("--callers")) {
+            args.push("--callers=open");
+        }
         self.cli(&args)
     }
 

@@ -24,7 +24,8 @@ impl CommandLine {
         let mut command = Command::new(artefacts::binary()?);
         clean_environment(&mut command, &self.directory);
         command.env("SHARDLOOM_SERVER", self.servers.join(",")).env("SHARDLOOM_ADMIN_TOKEN", &self.token);
-        command.args(args);
+        // Nodes in network namespaces and in the simulator have addresses other than loopback.
+        command.env("SHARDLOOM_PLAIN_HTTP", "1").args(args);
         Ok(command)
     }
 

@@ -51,6 +51,8 @@ pub(crate) enum Scenario {
     Procedures,
     /// Machines with one command line never form two clusters
     Bootstrap,
+    /// A restore or conversion that dies with its directory leaves the old rows or the new ones
+    Replacement,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]

@@ -15,9 +15,18 @@ pub(super) const TESTS: &[&str] = &[
     // A procedure that copies data loses no write.
     "fences::no_write_commits_after_a_fence",
     "procedures::change_the_shard_function",
+    "operations::lost_command::lost_restore_leaves_old_rows_or_new_ones",
+    // Access gets weaker only if a request asks for that.
+    "access_rules::refused_callers_stay_refused",
+    "gateways::guard::api_needs_force_to_break_an_application",
     // A bad version's writes can be undone, and a dry run changes nothing.
     "sql_runtime::history::bad_version_is_repaired_or_rewound",
     "sql_runtime::tenants::dry_run_names_the_failures_and_rollout_completes",
+    // An operator's command changes the intended data, in the intended cluster.
+    "sql_runtime::pending_migrations::listed_migrations_apply_first",
+    "sql_runtime::repairs::inserts_fail_if_an_id_was_reused",
+    "wrong_cluster::commands_never_fail_over_to_another_cluster",
+    "damaged_components::backup_saves_the_intact_data",
     // The guarantees hold in the simulator, and every ready node serves despite a broken link.
     "each_scenario_passes",
     "broken_link_is_survived_and_replays",

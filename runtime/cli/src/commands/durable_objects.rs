@@ -1,31 +1,14 @@
-//! The classes and keys of the workload that runs a Wrangler project's Durable Objects.
+//! Explains a key that is not that of a Durable Object, and how to find the intended one.
 
 use anyhow::bail;
 use shardloom_api::Code;
 use shardloom_api::workloads::LIST;
-use shardloom_protocol::digest::Digest;
+use shardloom_protocol::durable_objects::{ID_DIGITS, is_object_key};
 use shardloom_protocol::workload::WorkloadSpec;
 
 use crate::client::{Client, ClientError};
 use crate::global::Global;
 use crate::shell::quote;
-
-/// The configuration value in which the build of a Wrangler project lists its classes, including deleted
-/// ones.
-const CLASSES_SETTING: &str = "SHARDLOOM_CLASSES";
-/// The number of hexadecimal digits in an object's ID.
-const ID_DIGITS: usize = 64;
-/// The number of digits before an ID's checksum. The format is defined in the SDK's `cloudflare/id.js`.
-const UNIQUE_DIGITS: usize = 56;
-
-/// Returns the Durable Object classes of `old` that `new` lacks.
-pub(super) fn lost_classes<'a>(old: &'a WorkloadSpec, new: &WorkloadSpec) -> impl Iterator<Item = &'a str> {
-    classes(old).filter(|class| classes(new).all(|other| other != *class))
-}
-
-pub(super) fn has_classes(spec: &WorkloadSpec) -> bool {
-    classes(spec).next().is_some()
-}
 
 /// A key that the Worker could never reach: it has a name in place of an ID, or is mistyped.
 pub(super) struct InvalidKey {
@@ -40,8 +23,8 @@ impl InvalidKey {
         if is_object_key(key) {
             return None;
         }
-        let spec = deployed_spec(client, workload).filter(has_classes)?;
-        let classes = Vec::from_iter(classes(&spec));
+        let spec = deployed_spec(client, workload).filter(WorkloadSpec::has_durable_objects)?;
+        let classes = Vec::from_iter(spec.object_classes());
         let (detail, advice) = if let Some(correct) = correct_key(&classes, key) {
             ("", format!("Its ID belongs to {correct}"))
         } else if resembles_id(key) {
@@ -78,7 +61,7 @@ pub(super) fn check_key(client: &Client, workload: &str, key: &str) -> anyhow::R
 
 /// Fails if `workload` runs Durable Objects. Their rows belong to the SDK, and the program never reads them.
 pub(super) fn check_row_edit(client: &Client, workload: &str, key: &str) -> anyhow::Result<()> {
-    if !deployed_spec(client, workload).is_some_and(|spec| has_classes(&spec)) {
+    if !deployed_spec(client, workload).is_some_and(|spec| spec.has_durable_objects()) {
         return Ok(());
     }
     check_key(client, workload, key)?;
@@ -112,13 +95,6 @@ pub(super) fn explain_failure(
     client.and_then(|client| check_key(&client, workload, key).err()).unwrap_or(error)
 }
 
-fn is_object_key(key: &str) -> bool {
-    let Some((class, id)) = key.split_once('/') else { return false };
-    let Some((unique, checksum)) = id.split_at_checked(UNIQUE_DIGITS) else { return false };
-    let digest = Digest::compute(format!("{class}/{unique}").as_bytes());
-    id.len() == ID_DIGITS && digest.to_string().starts_with(checksum)
-}
-
 /// Returns whether a key ends in most of an ID. UUIDs and SHA-1 digests, which are common names, are shorter.
 fn resembles_id(key: &str) -> bool {
     let id = key.split_once('/').map_or(key, |(_, id)| id);
@@ -129,10 +105,6 @@ fn resembles_id(key: &str) -> bool {
 fn correct_key(classes: &[&str], key: &str) -> Option<String> {
     let id = key.rsplit('/').next()?.trim().to_ascii_lowercase();
     classes.iter().map(|class| format!("{class}/{id}")).find(|key| is_object_key(key))
-}
-
-fn classes(spec: &WorkloadSpec) -> impl Iterator<Item = &str> {
-    spec.config.get(CLASSES_SETTING).into_iter().flat_map(|list| list.split(','))
 }
 
 #[cfg(test)]

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use serde::de::DeserializeOwned;
 use shardloom_control::ControlState;
 use shardloom_control::legacy;
-use shardloom_control::level::FormatLevel;
+use shardloom_control::level::{FormatLevel, LASTING_RULES, STAGED_RESTORES};
 
 use crate::formats::encoded_bytes;
 
@@ -86,6 +86,12 @@ fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> 
         sections.insert("fences".to_owned(), postcard::to_stdvec(&control.fences)?);
         sections.insert("last-backup".to_owned(), postcard::to_stdvec(&control.last_backup_unix_ms)?);
     }
+    if control.level() >= LASTING_RULES {
+        sections.insert("rules-left".to_owned(), postcard::to_stdvec(&control.rules_left)?);
+    }
+    if control.level() >= STAGED_RESTORES {
+        sections.insert("staged-restores".to_owned(), postcard::to_stdvec(&control.restores.staging)?);
+    }
     Ok(sections)
 }
 
@@ -97,6 +103,8 @@ fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<()
     control.function_locks = section(sections, "function-locks")?;
     control.weigher_config = section(sections, "weigher-config")?;
     Arc::make_mut(&mut control.restores).partial = section(sections, "partial-restores")?;
+    Arc::make_mut(&mut control.restores).staging = section(sections, "staged-restores")?;
+    control.rules_left = section(sections, "rules-left")?;
     control.access.set_limits(section(sections, "token-limits")?);
     Ok(())
 }

@@ -1,6 +1,7 @@
 //! This node's shards: the loop that drives the pure protocol, their logs and state on disk, and the table of
 //! served shards.
 
+pub mod flush_holds;
 pub mod log_ends;
 pub mod log_entries;
 pub mod long_calls;

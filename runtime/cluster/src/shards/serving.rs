@@ -8,11 +8,13 @@
 #[cfg(feature = "failpoints")]
 mod failpoints;
 
+use super::flush_holds::{FlushHold, FlushHolds};
 use super::long_calls::LongCalls;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use shardloom_sharding::ids::{Epoch, ShardId};
+use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::timing::Time;
 use tokio::sync::{Notify, watch};
 
@@ -50,6 +52,7 @@ pub struct ServingTable {
     notified_live: AtomicBool,
     idle: Notify,
     long_calls: LongCalls,
+    flush_holds: FlushHolds,
     changed: watch::Sender<u64>,
     #[cfg(feature = "failpoints")]
     failpoints: failpoints::ServingFailpoints,
@@ -71,8 +74,8 @@ impl ServingTable {
         let row = self.row(shard).ok_or(NotServing::NotOwner)?;
         // Increment before checking, so that no call can start after a handover has seen a count of zero.
         row.calls.fetch_add(1, Ordering::SeqCst);
-        let permit =
-            CallPermit { table: self.clone(), shard, epoch: Epoch(row.epoch.load(Ordering::SeqCst)) };
+        let epoch = Epoch(row.epoch.load(Ordering::SeqCst));
+        let permit = CallPermit { table: self.clone(), shard, epoch, flush_hold: OnceLock::new() };
         self.check_admission(row, permit.epoch).map(|()| permit)
     }
 
@@ -116,6 +119,11 @@ impl ServingTable {
     /// Returns the calls that planned changes wait for.
     pub fn long_calls(&self) -> &LongCalls {
         &self.long_calls
+    }
+
+    /// Returns the objects' timeouts that planned changes wait for.
+    pub fn flush_holds(&self) -> &FlushHolds {
+        &self.flush_holds
     }
 
     /// Returns the time at which the lease expires.
@@ -202,12 +210,26 @@ pub struct CallPermit {
     table: Arc<ServingTable>,
     shard: ShardId,
     epoch: Epoch,
+    flush_hold: OnceLock<FlushHold>,
 }
 
 impl CallPermit {
     /// Returns the epoch under which the call runs.
     pub fn epoch(&self) -> Epoch {
         self.epoch
+    }
+
+    /// Makes planned changes wait for this call until its reply is released. Returns false if a change has
+    /// already closed the workload, so that the call must not leave any timeouts.
+    pub fn hold_for_flush(&self, workload: &str) -> bool {
+        let holds = &self.table.flush_holds;
+        self.flush_hold.get_or_init(|| holds.hold(self.shard, workload));
+        !holds.is_closed(ShardEpoch { shard: self.shard, epoch: self.epoch }, workload)
+    }
+
+    /// Returns the hold that [`CallPermit::hold_for_flush`] has taken.
+    pub fn flush_hold(&self) -> Option<&FlushHold> {
+        self.flush_hold.get()
     }
 
     /// Returns whether the call's reply may be sent now (rule 18).

@@ -44,7 +44,7 @@ pub enum AdminStep {
         /// The first effect of the operation.
         first: FirstStep,
     },
-    /// Deletes the state of a workload that is being converted, and begins the restore of its converted rows.
+    /// Begins the restore of a workload's converted rows.
     RestoreConverted {
         /// The ID of the conversion operation.
         operation: u64,
@@ -372,7 +372,19 @@ impl ControlState {
         }
     }
 
-    /// Aborts a conversion that has not touched the state yet.
+    /// Ends the operation whose staged restore was discarded.
+    pub(super) fn abort_staged_operation(&mut self, index: u64) -> Result<(), ControlRejection> {
+        let Some(AdminOperation { id, kind, .. }) = self.admin_operations.restoring().cloned() else {
+            return Ok(());
+        };
+        match kind {
+            OperationKind::ToObjects(conversion) => self.redeploy_original(index, id, *conversion)?,
+            _ => self.operations_mut().end(id, index, EndReason::Aborted),
+        }
+        Ok(())
+    }
+
+    /// Aborts a conversion whose workload still has its original state.
     fn redeploy_original(
         &mut self,
         index: u64,
@@ -385,10 +397,7 @@ impl ControlState {
         let labels = original.require_labels.clone();
         let workload = workload_from_saved(index, original).ok_or_else(missing_error)?;
         let (version, component) = (workload.current.version, workload.current.spec.component);
-        self.exclusions.set_required_labels(&name, labels);
-        self.clear_undeployed_placement(&name);
-        self.retired.remove(&name);
-        self.workloads.insert(name.clone(), workload);
+        self.reinstate(name.clone(), workload, labels);
         self.record_event(index, Event::Deployed { name, version, component });
         self.operations_mut().end(id, index, EndReason::Aborted);
         Ok(())

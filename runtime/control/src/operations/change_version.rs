@@ -55,6 +55,7 @@ impl Operation for ChangeVersion {
                 }
             }
         }
+        let rules = state.lasting_rules(name);
         let Some(workload) = state.workloads.get_mut(name) else {
             return Err(ControlRejection::UnknownWorkload { name: name.clone() });
         };
@@ -64,7 +65,9 @@ impl Operation for ChangeVersion {
                 workload.start_canary(name, index, (**spec).clone(), *share, shards)
             }
             VersionChange::Promote => workload.promote(name, index),
-            VersionChange::RollBack { to } => workload.roll_back(name, index, *to),
+            VersionChange::RollBack { to } => {
+                workload.roll_back(name, index, *to).inspect(|_| workload.restrict(&rules))
+            }
         };
         let version =
             change_result.map_err(|rejection| ControlRejection::Version { reason: rejection.to_string() })?;

@@ -6,9 +6,9 @@
 //!   '--> GiveUp, at any time: the state of all these names is deleted
 //! ```
 //!
-//! `BeginPartial` replaces `Begin` and all `Name` steps in a cluster that keeps running. It deletes the state
-//! of the named workloads. Those that are deployed stay deployed but accept no calls. Other workloads can
-//! still send them messages, which wait until the restore ends.
+//! `BeginPartial` replaces `Begin` and all `Name` steps in a cluster that keeps running. The named workloads
+//! accept no calls, and messages to them wait. Their rows go to new namespaces, to which `End` switches, so
+//! `GiveUp` returns to the old state. Below level 12, the switch was part of `BeginPartial`.
 //!
 //! A restore is identified by the index of its first entry. Beginning the same backup again resumes it.
 
@@ -104,6 +104,10 @@ impl ControlState {
 
     pub(super) fn abort_restore(&mut self, index: u64, restore: u64) -> Result<(), ControlRejection> {
         self.restores.running(restore)?;
+        if self.restores.staged().is_some() {
+            self.discard_staged_restore();
+            return self.abort_staged_operation(index);
+        }
         let secrets = self.restores.is_partial().then(|| self.secrets.clone());
         let aborted_restore = Arc::make_mut(&mut self.restores).under_way.take();
         // There was no state when the restore began, so all existing state came from it.
@@ -164,7 +168,11 @@ impl ControlState {
         {
             return Ok(());
         }
-        let Restore { backup, names, .. } = self.restores.running(restore)?.clone();
+        let running_restore = self.restores.running(restore)?.clone();
+        if self.restores.staged().is_some() {
+            self.switch_namespaces(&running_restore);
+        }
+        let Restore { backup, names, .. } = running_restore;
         if self.level() >= legacy::STATES_PAUSE {
             self.paused.extend(names.keys().cloned());
         }
@@ -176,7 +184,7 @@ impl ControlState {
                 self.clear_undeployed_placement(&name);
             }
             let newest = self.retired.get(&name).copied().unwrap_or(0);
-            let scope = saved_name.remaining_scope();
+            let (scope, mut rules) = (saved_name.remaining_scope(), saved_name.remaining_rules());
             match saved_name {
                 SavedWorkloadState::Deployed(saved_name) => {
                     let labels = saved_name.require_labels.clone();
@@ -186,7 +194,11 @@ impl ControlState {
                     workload.newest = workload.newest.max(newest);
                     workloads.push((name, workload, labels));
                 }
-                SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
+                SavedWorkloadState::Undeployed(remains)
+                | SavedWorkloadState::ObjectsLeft(remains)
+                | SavedWorkloadState::Protected { remains, .. } => {
+                    rules.keep(&self.lasting_rules(&name));
+                    self.leave_rules(&name, rules);
                     if scope == StateScope::Object {
                         self.objects_left.insert(name.clone());
                     }
@@ -201,22 +213,19 @@ impl ControlState {
         }
         let count = workloads.len() as u32;
         for (name, workload, labels) in workloads {
-            self.exclusions.set_required_labels(&name, labels);
-            self.clear_undeployed_placement(&name);
-            self.retired.remove(&name);
             if self.level() >= FormatLevel(6) {
                 // The timers may still run in the cluster that was backed up. A copy must not repeat the
                 // original's work.
                 self.paused.insert(name.clone());
             }
-            self.workloads.insert(name, workload);
+            self.reinstate(name, workload, labels);
         }
         let restores = Arc::make_mut(&mut self.restores);
         match restores.is_partial() {
             true => restores.partial.ended = restore,
             false => restores.ended = Some((restore, backup)),
         }
-        restores.under_way = None;
+        (restores.under_way, restores.staging.is_active) = (None, false);
         self.end_restore_operation(index, restore, EndReason::Completed);
         self.record_event(index, Event::BackupRestored { backup, workloads: count });
         Ok(())

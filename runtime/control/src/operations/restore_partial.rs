@@ -8,6 +8,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_protocol::placement::KeyPlacement;
 use shardloom_protocol::saved::{SavedWorkloadState, UndeployedWorkload};
 
+use crate::level::STAGED_RESTORES;
 use crate::outcome::ControlRejection;
 use crate::restores::{Restore, RestoreError};
 use crate::state::ControlState;
@@ -44,7 +45,7 @@ impl ControlState {
         Ok(true)
     }
 
-    /// Deletes the state of these workloads, and begins their restore.
+    /// Begins the restore of these workloads, which accept no calls until it ends.
     pub(super) fn begin_partial_restore(
         &mut self,
         index: u64,
@@ -52,15 +53,36 @@ impl ControlState {
         names: &BTreeMap<String, SavedWorkloadState>,
     ) {
         self.supersede_backups(index);
-        for name in names.keys() {
-            self.clear_undeployed_placement(name);
-            self.movable.remove(name);
-            self.paused.insert(name.clone());
-            self.erasures.erase(name.clone(), index);
+        self.movable.retain(|name, _| !names.contains_key(name));
+        let is_staged = self.level() >= STAGED_RESTORES;
+        let restore = Restore { number: index, backup, names: names.clone() };
+        if !is_staged {
+            self.switch_namespaces(&restore);
         }
         let restores = Arc::make_mut(&mut self.restores);
-        restores.partial.of_names.extend(names.keys().map(|name| (name.clone(), (index, backup))));
-        restores.under_way = Some(Restore { number: index, backup, names: names.clone() });
+        restores.staging.is_active = is_staged;
+        restores.under_way = Some(restore);
+    }
+
+    /// Replaces the state of the restore's workloads with the namespaces that it fills.
+    pub(super) fn switch_namespaces(&mut self, Restore { number, backup, names }: &Restore) {
+        for name in names.keys() {
+            self.clear_undeployed_placement(name);
+            self.paused.insert(name.clone());
+            self.erasures.erase(name.clone(), *number);
+            let restores = Arc::make_mut(&mut self.restores);
+            restores.partial.of_names.insert(name.clone(), (*number, *backup));
+            restores.staging.aborted.remove(name);
+        }
+    }
+
+    /// Discards the rows of the staged restore in progress. Its workloads continue with their old state.
+    pub(super) fn discard_staged_restore(&mut self) {
+        let restores = Arc::make_mut(&mut self.restores);
+        restores.staging.is_active = false;
+        if let Some(Restore { number, names, .. }) = restores.under_way.take() {
+            restores.staging.aborted.extend(names.into_keys().map(|name| (name, number)));
+        }
     }
 
     /// Returns the workload to restore. If the backup has only state, the deployed versions keep running,
@@ -71,18 +93,21 @@ impl ControlState {
         saved_name: SavedWorkloadState,
     ) -> SavedWorkloadState {
         let Some(workload) = self.workloads.get(name) else { return saved_name };
-        let stays_deployed = match &saved_name {
-            SavedWorkloadState::Deployed(_) => false,
-            SavedWorkloadState::Rows => true,
-            SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
-                let UndeployedWorkload { shard_function, key_from, .. } = remains;
+        let stays_deployed = match saved_name.remains() {
+            Some(UndeployedWorkload { shard_function, key_from, .. }) => {
                 let (shard_function, key_from) = (*shard_function, key_from.as_ref());
                 let placement =
                     KeyPlacement { shard_function, key_from, state_scope: saved_name.remaining_scope() };
                 placement.is_compatible_with(workload.current.spec.placement())
             }
+            None => saved_name == SavedWorkloadState::Rows,
         };
+        if !stays_deployed {
+            return saved_name;
+        }
+        let mut workload = workload.clone();
+        workload.restrict(&saved_name.remaining_rules());
         let labels = self.exclusions.required_by(name).cloned().unwrap_or_default();
-        if stays_deployed { SavedWorkloadState::Deployed(workload.to_saved(labels)) } else { saved_name }
+        SavedWorkloadState::Deployed(workload.to_saved(labels))
     }
 }

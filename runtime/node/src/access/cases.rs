@@ -32,6 +32,8 @@ fn identity(principal: &str) -> Identity {
     let credentials = match principal {
         "a node" => return Identity::Node(NodeId(7)),
         "nobody" => Credentials::Nothing,
+        "a local client" => Credentials::Local(None),
+        "a local client with a revoked token" => Credentials::Local(Some(REVOKED)),
         "a revoked token" => Credentials::Token(REVOKED),
         "the token team" => Credentials::Token(TEAM),
         _ => match (principal.strip_prefix("the token "), principal.split_once(" of ")) {
@@ -125,6 +127,12 @@ fn evaluate(principal: &str, wants: &str) -> String {
     let decision = match wants {
         "to call a workload for everybody" => run("open", Trigger::Client),
         "to call a workload for tokens" => run("token", Trigger::Client),
+        "to call a workload for local clients" => run("local", Trigger::Client),
+        "to call seats, which is for named tokens" => {
+            let version = named("seats", WorkloadSpec { callers: AuthMode::NamedToken, ..spec() });
+            check_access(&identity, RunRequest::new(version, Trigger::Client, "get"), &tokens)
+                .map(|run| run.caller())
+        }
         "to call a workload for login.example" => run("jwt:https://login.example#shop", Trigger::Client),
         "to ask as a browser what a workload for tokens takes" => run("token", Trigger::Preflight),
         "to carry out what a workload for tokens keeps" => run("token", Trigger::Stored),

@@ -24,6 +24,7 @@ use shardloom_protocol::credentials::Credentials;
 use shardloom_sharding::ids::NodeId;
 
 pub use self::token_scope::OperationTarget;
+pub(crate) use self::token_scope::is_unnamed;
 use self::token_scope::{check_scope, check_workload_scope};
 pub use self::visibility::{Visibility, path_segments};
 use crate::view::{View, Workload};
@@ -107,8 +108,12 @@ pub enum ClusterAction {
 pub enum AccessPolicy<'a> {
     /// Anyone.
     Open,
+    /// Clients on a node's own machine, and those that [`AccessPolicy::Token`] admits.
+    Local(&'a str),
     /// Holders of a cluster token that covers this workload.
     Token(&'a str),
+    /// Admins, and holders of a token that names this workload.
+    NamedToken(&'a str),
     /// Holders of a token that has at least this role and covers this target.
     Role(TokenRole, &'a OperationTarget),
     /// Holders of a JWT with this issuer and audience.
@@ -162,7 +167,9 @@ impl Protected for RunRequest {
             (Trigger::Client, Visibility::Public) | (Trigger::MessageStatus, _) => {
                 match &self.version.spec.callers {
                     AuthMode::Open => AccessPolicy::Open,
-                    AuthMode::Token => AccessPolicy::Token(&self.version.name),
+                    AuthMode::Local => AccessPolicy::Local(&self.version.name),
+                    AuthMode::Token if self.invokers.is_none() => AccessPolicy::Token(&self.version.name),
+                    AuthMode::Token | AuthMode::NamedToken => AccessPolicy::NamedToken(&self.version.name),
                     AuthMode::Jwt { issuer, audience } => {
                         AccessPolicy::Issuer(issuer, audience.as_deref().unwrap_or(&self.version.name))
                     }
@@ -195,6 +202,16 @@ pub enum AccessError {
     /// The credentials are missing or of the wrong kind.
     #[error("this request requires a token issued by {0}: send it as `authorization: Bearer TOKEN`")]
     MissingCredentials(String),
+    #[error(
+        "{0} has `callers` set to `local`, so it admits calls without a token only from a node's own machine, and \
+         not through a proxy: send a token as `authorization: Bearer TOKEN`, or deploy it with --callers open"
+    )]
+    NotLocal(String),
+    #[error(
+        "{workload} admits only its gateway, admins, and tokens that name it, but the token {name} is for the whole \
+         cluster: create one with `shardloom token create --role caller --workload {workload}`"
+    )]
+    NotNamed { name: String, workload: String },
     #[error("the token was not issued by this cluster, has expired, or was revoked")]
     UnknownToken,
     #[error("the token {name} has the role {role}, but this request requires {needs}")]
@@ -243,8 +260,11 @@ impl AccessError {
     /// Returns the error code for the client.
     pub fn code(&self) -> Code {
         match self {
-            AccessError::MissingCredentials(_) | AccessError::UnknownToken => Code::Unauthenticated,
+            AccessError::MissingCredentials(_) | AccessError::NotLocal(_) | AccessError::UnknownToken => {
+                Code::Unauthenticated
+            }
             AccessError::InsufficientRole { .. }
+            | AccessError::NotNamed { .. }
             | AccessError::OutOfScope { .. }
             | AccessError::OptionsOutOfScope { .. } => Code::Forbidden,
             AccessError::NodesOnly | AccessError::HostOnly | AccessError::GatewayDenied { .. } => {
@@ -285,10 +305,13 @@ pub fn check_access<T: Protected>(
     tokens: &AccessTokens,
 ) -> Result<Permitted<T>, AccessError> {
     let holder = |credentials: &Credentials| match credentials {
-        Credentials::Token(digest) => tokens.find_by_digest(&digest.0).ok_or(AccessError::UnknownToken),
-        Credentials::Nothing | Credentials::Issued(_) | Credentials::Gateway(_) => {
-            Err(AccessError::MissingCredentials("this cluster".into()))
+        Credentials::Token(digest) | Credentials::Local(Some(digest)) => {
+            tokens.find_by_digest(&digest.0).ok_or(AccessError::UnknownToken)
         }
+        Credentials::Nothing
+        | Credentials::Local(None)
+        | Credentials::Issued(_)
+        | Credentials::Gateway(_) => Err(AccessError::MissingCredentials("this cluster".into())),
     };
     let token_principal = |(name, token): (&str, &AccessToken)| Principal::Token {
         name: name.to_owned(),
@@ -306,11 +329,20 @@ pub fn check_access<T: Protected>(
             caller.name().map_or(Principal::Anonymous, Principal::GatewayUser)
         }
         (AccessPolicy::Open, Identity::Client(Credentials::Nothing)) => Principal::Anonymous,
-        (AccessPolicy::Open, Identity::Client(credentials)) => {
+        (AccessPolicy::Open, Identity::Client(credentials))
+        | (AccessPolicy::Local(_), Identity::Client(credentials @ Credentials::Local(_))) => {
             let caller = holder(credentials).ok().filter(|(_, token)| token.role.may_call());
             caller.map_or(Principal::Anonymous, token_principal)
         }
-        (AccessPolicy::Token(workload), Identity::Client(credentials)) => {
+        (AccessPolicy::Local(workload), Identity::Client(credentials)) if holder(credentials).is_err() => {
+            return Err(AccessError::NotLocal(workload.to_owned()));
+        }
+        (
+            policy @ (AccessPolicy::Local(workload)
+            | AccessPolicy::Token(workload)
+            | AccessPolicy::NamedToken(workload)),
+            Identity::Client(credentials),
+        ) => {
             let (name, token) = holder(credentials)?;
             if !token.role.may_call() {
                 return Err(AccessError::InsufficientRole {
@@ -320,6 +352,9 @@ pub fn check_access<T: Protected>(
                 });
             }
             check_workload_scope(name, token, workload)?;
+            if matches!(policy, AccessPolicy::NamedToken(_)) && is_unnamed(token) {
+                return Err(AccessError::NotNamed { name: name.to_owned(), workload: workload.to_owned() });
+            }
             token_principal((name, token))
         }
         (AccessPolicy::Role(required_role, target), Identity::Client(credentials)) => {

@@ -55,12 +55,23 @@ impl Admission {
         Admission { issuers: IssuerCache::default(), rechecks: Semaphore::new(RECHECKS_MAX), limiter }
     }
 
-    /// Identifies the caller from its bearer token. If the workload uses JWTs, this verifies the token, and
-    /// fails if it is invalid or the issuer's keys are unavailable.
-    pub async fn identify(&self, workload: &Workload, bearer: Option<&[u8]>) -> Result<Identity, Problem> {
+    /// Identifies the caller from its bearer token, and from whether it counts as local. If the
+    /// workload uses JWTs, this verifies the token, and fails if it is invalid or the issuer's keys are
+    /// unavailable.
+    pub async fn identify(
+        &self,
+        workload: &Workload,
+        bearer: Option<&[u8]>,
+        is_local: bool,
+    ) -> Result<Identity, Problem> {
+        if is_local {
+            return Ok(Identity::Client(Credentials::Local(bearer.map(|bearer| Digest(digest(bearer))))));
+        }
         let Some(bearer) = bearer else { return Ok(Identity::Client(Credentials::Nothing)) };
         Ok(Identity::Client(match &workload.spec.callers {
-            AuthMode::Open | AuthMode::Token => Credentials::Token(Digest(digest(bearer))),
+            AuthMode::Open | AuthMode::Local | AuthMode::Token | AuthMode::NamedToken => {
+                Credentials::Token(Digest(digest(bearer)))
+            }
             AuthMode::Jwt { issuer, audience } => {
                 let audience = audience.as_deref().unwrap_or(&workload.name);
                 // Boxed to keep the future of every call small.

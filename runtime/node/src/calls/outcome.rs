@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom_api::problem::RejectionReason;
 use shardloom_cluster::shards::state::limits::REPLY_STORED_BYTES_MAX;
 use shardloom_host::{BODY_BUFFER_BYTES_MAX, CallError, Failure, InstantiateError, LimitHit, Reply};
 use shardloom_objects::replies::IdempotencyStatus;
@@ -67,10 +68,10 @@ pub fn status_outcome(status: u16) -> &'static str {
 /// Returns the error code for a guest's failure.
 pub fn failure_code(failure: &GuestFailure) -> Code {
     match failure {
-        GuestFailure::Invalid(_) => Code::Invalid,
+        GuestFailure::Invalid(_) | GuestFailure::UnknownMethod(_) => Code::Invalid,
         GuestFailure::NotFound(_) => Code::NotFound,
         GuestFailure::Conflict(_) => Code::Conflict,
-        GuestFailure::Failed(_) => Code::Failed,
+        GuestFailure::Failed(_) | GuestFailure::Denied(_) => Code::Failed,
     }
 }
 
@@ -91,11 +92,15 @@ pub fn to_guest_failure(failure: Failure) -> GuestFailure {
 /// Converts a guest's failure to an error for the caller.
 pub fn failure_problem(failure: GuestFailure) -> Problem {
     let code = failure_code(&failure);
-    let (GuestFailure::Invalid(detail)
-    | GuestFailure::NotFound(detail)
-    | GuestFailure::Conflict(detail)
-    | GuestFailure::Failed(detail)) = failure;
-    Problem::new(code, detail)
+    let (reason, detail) = match failure {
+        GuestFailure::Invalid(detail)
+        | GuestFailure::NotFound(detail)
+        | GuestFailure::Conflict(detail)
+        | GuestFailure::Failed(detail) => (None, detail),
+        GuestFailure::Denied(detail) => (Some(RejectionReason::Denied), detail),
+        GuestFailure::UnknownMethod(detail) => (Some(RejectionReason::UnknownMethod), detail),
+    };
+    Problem { reason, ..Problem::new(code, detail) }
 }
 
 /// Converts a timeout that was caused by the caller's deadline, not by the guest's own time limit.
@@ -193,10 +198,9 @@ pub fn replay(status: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
             Some(CallOutcome::Failed(Problem::new(Code::OwnerLost, message).with_epoch(epoch)))
         }
         IdempotencyStatus::DifferentCaller => {
-            let message = "this idempotency key was used with a different `authorization` or `cookie`, and the \
-                 reply belongs to that caller. If that was you with older credentials, the call was executed: \
-                 read its result instead of resending it. Keys of 32 or more characters, such as UUIDs, stay \
-                 valid when credentials are renewed, unless the caller's identity changes";
+            let message = "this idempotency key was used with a different `authorization`, `cookie` or `x-api-key`, \
+                 and the reply belongs to that caller. If that was you with older credentials, the call was \
+                 executed: read its result instead of resending it";
             // The node cannot tell another caller from the same caller with new credentials.
             let problem = Problem::new(Code::KeyReused, message).executed(Executed::Unknown);
             Some(CallOutcome::Failed(problem.with_epoch(epoch)))

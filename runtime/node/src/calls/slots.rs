@@ -8,20 +8,25 @@ use std::time::Duration;
 use parking_lot::{Mutex, MutexGuard};
 use shardloom_host::is_guest_memory_low;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
+use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::tasks::{ShardTasks, SubmitOutcome, TaskName};
 use shardloom_threads::expects_disk_waits;
+use tokio::sync::oneshot;
 use tokio_util::task::TaskTracker;
 
+use super::outcome::CallOutcome;
 use super::records::load_meter::SampleWindow;
 use super::records::loads::LoadCounter;
+use super::request::RequestIds;
 use super::state_handles::{StateHandle, StateHandles};
 use super::task::inline::CallerGate;
 use super::task::instances::EVICTION_DIVISOR;
 use super::task::query_lock::ObjectLocks;
 use super::task::queue::{CallReceiver, CallSender, call_queue};
+use super::task::residents::{Activation, PendingObject, flush_call};
 use super::task::{QueuedCall, ShardTask, TaskContext};
 use crate::guests::GuestRuntime;
-use crate::view::View;
+use crate::view::{View, Workload};
 
 /// The number of calls between checks of total guest memory. Eviction scans every shard.
 const CALLS_PER_CHECK: u64 = 64;
@@ -47,6 +52,7 @@ impl ShardSlot {
 pub struct ShardSlots {
     slots: Vec<Arc<ShardSlot>>,
     context: Arc<TaskContext>,
+    ids: Arc<RequestIds>,
     tracker: TaskTracker,
     /// A logical clock that orders entries by last use.
     clock: AtomicU64,
@@ -71,6 +77,7 @@ impl ShardSlots {
     /// Creates an empty slot for each shard.
     pub fn new(
         context: Arc<TaskContext>,
+        ids: Arc<RequestIds>,
         tasks_max: usize,
         queue_max: usize,
         tracker: TaskTracker,
@@ -78,6 +85,7 @@ impl ShardSlots {
         ShardSlots {
             slots: (0..context.shard_count).map(|_| Arc::default()).collect(),
             context,
+            ids,
             tracker,
             clock: AtomicU64::new(0),
             tasks: Arc::default(),
@@ -220,7 +228,40 @@ impl ShardSlots {
     /// Drops pooled and resident instances that have been idle for long, or whose workloads are undeployed.
     pub fn release_instances(&self, view: &View) {
         self.context.instances.prune(|workload| view.workloads.contains_key(workload));
-        self.context.residents.prune(|workload| Some(view.workloads.get(workload)?.activation));
+        self.context.residents.prune(|workload| Some(Activation::of(view.workloads.get(workload)?)));
+        self.context.cluster.flush_holds().request_flush();
+    }
+
+    /// Lists the idle objects whose instances are about to be dropped with pending timeouts.
+    pub fn due_for_flush(&self, view: &View) -> Vec<PendingObject<StateHandle>> {
+        if !self.context.residents.has_had_timeouts() {
+            return Vec::new();
+        }
+        self.context.residents.drop_lost_timeouts(|handle| view.map.epoch(handle.shard) > handle.epoch);
+        self.context.residents.due_for_flush(|name, handle, activation| {
+            let shard = ShardEpoch { shard: handle.shard, epoch: handle.epoch };
+            view.workloads.get(name).is_some_and(|workload| Activation::of(workload).supersedes(activation))
+                || self.context.cluster.flush_holds().is_closed(shard, name)
+        })
+    }
+
+    /// Queues the flush of an object, if it may have timeouts. Returns the channel of the outcome.
+    pub fn queue_flush(
+        &self,
+        shard: ShardId,
+        workload: &Arc<Workload>,
+        key: &str,
+        is_interrupt: bool,
+    ) -> Option<oneshot::Receiver<CallOutcome>> {
+        let cluster = &self.context.cluster;
+        if !cluster.flush_holds().has_had_timeouts(&workload.name) {
+            return None;
+        }
+        let (permit, id) = (cluster.enter(shard).ok()?, self.ids.begin().id());
+        let (call, outcome) = flush_call::new(permit, id, self.node(), workload.on_shard(shard), key);
+        let (name, call) = (TaskName::object(&workload.name, key), QueuedCall { is_interrupt, ..call });
+        self.submit(shard, &name, call, TaskStart::Spawned).ok()?;
+        Some(outcome)
     }
 
     /// Evicts the least recently used idle tasks and pooled instances.
@@ -228,6 +269,7 @@ impl ShardSlots {
         let evicted_instances =
             self.context.instances.evict(EVICTION_DIVISOR) + self.context.residents.evict(EVICTION_DIVISOR);
         self.context.metrics.instances_evicted.inc_by(evicted_instances as u64);
+        self.context.cluster.flush_holds().request_flush();
         let mut idle: Vec<u64> = Vec::new();
         for slot in &self.slots {
             idle.extend(slot.tasks().idle());

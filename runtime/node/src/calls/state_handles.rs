@@ -1,7 +1,7 @@
 //! Handles to the state that a shard's calls run against. There is one handle per workload and epoch, shared
 //! by all tasks.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
@@ -47,8 +47,6 @@ pub struct StateHandle {
     /// Cached data about the rows that objects share.
     shared: tokio::sync::Mutex<SharedRows>,
     awaited_messages: Mutex<HashMap<u64, u64>>,
-    /// The tickets of the newest messages that were dropped because `authorize` denied their senders.
-    denied_messages: Mutex<VecDeque<u64>>,
     /// The settings of the most recently created instance.
     setting: Mutex<Option<(WorkloadRevision, InstanceContext)>>,
     /// A summary of the runtime's own rows, loaded on first use.
@@ -178,18 +176,6 @@ impl StateHandle {
         self.awaited_messages.lock()
     }
 
-    pub fn record_denied_message(&self, ticket: u64) {
-        /// Enough for the senders that are waiting for a result.
-        const DENIED_MESSAGES_MAX: usize = 256;
-        let mut tickets = self.denied_messages.lock();
-        tickets.truncate(DENIED_MESSAGES_MAX - 1);
-        tickets.push_front(ticket);
-    }
-
-    pub fn is_denied_message(&self, ticket: u64) -> bool {
-        self.denied_messages.lock().contains(&ticket)
-    }
-
     /// Runs `action` on the row metadata, loading it from the state on first use.
     fn with_metadata<T>(&self, action: impl FnOnce(&mut RowMetadata) -> T) -> Result<T, StateError> {
         let mut metadata = self.metadata.lock();
@@ -263,18 +249,18 @@ impl StateHandle {
 
     /// Returns the instance settings for `edition`. They are cached, because some instances live for only one
     /// request.
-    pub fn setting(
+    pub fn setting<E>(
         &self,
         edition: WorkloadRevision,
-        create_context: impl FnOnce() -> InstanceContext,
-    ) -> InstanceContext {
+        create_context: impl FnOnce() -> Result<InstanceContext, E>,
+    ) -> Result<InstanceContext, E> {
         let mut cached_context = self.setting.lock();
         if let Some((_, setting)) =
             cached_context.as_ref().filter(|(cached_edition, _)| *cached_edition == edition)
         {
-            return setting.clone();
+            return Ok(setting.clone());
         }
-        cached_context.insert((edition, create_context())).1.clone()
+        Ok(cached_context.insert((edition, create_context()?)).1.clone())
     }
 }
 
@@ -321,7 +307,6 @@ impl StateHandles {
             counted: AtomicBool::new(false),
             shared: tokio::sync::Mutex::new(SharedRows::for_new_epoch()),
             awaited_messages: Mutex::default(),
-            denied_messages: Mutex::default(),
             setting: Mutex::default(),
             metadata: Mutex::default(),
         });

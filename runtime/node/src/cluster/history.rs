@@ -31,6 +31,11 @@ pub struct EntryTimeRange {
 }
 
 impl ClusterClient {
+    /// Returns the objects' timeouts that planned changes wait for.
+    pub fn flush_holds(&self) -> &shardloom_cluster::shards::flush_holds::FlushHolds {
+        self.handle.serving().flush_holds()
+    }
+
     /// Returns the newest `tail` audit entries after index `since`, oldest first, and the number of older
     /// entries that have been dropped.
     pub fn audit(&self, since: u64, tail: usize) -> (Vec<AuditEntry>, u64) {

@@ -130,6 +130,13 @@ impl ClusterClient {
         Some(Arc::new(ShardState::by_names(served_state, &self.view().erasures)))
     }
 
+    /// Like [`ClusterClient::state`], but for the workloads that are being restored in `view`, it has the rows
+    /// that the restore has written.
+    pub fn restored_state(&self, view: &View, shard: ShardId, epoch: Epoch) -> Option<Arc<ShardState>> {
+        let erasures = Arc::new(view.restores.switch((*view.erasures).clone()));
+        Some(Arc::new(ShardState::by_names(self.handle.states().open(shard, epoch)?, &erasures)))
+    }
+
     /// Like [`ClusterClient::state`], but addressed by [namespace](shardloom_control::Erasures), and
     /// including the rows of deleted states.
     pub fn state_by_namespace(&self, shard: ShardId, epoch: Epoch) -> Option<Arc<ShardState>> {

@@ -255,6 +255,9 @@ pub struct HttpConfig {
     /// Whether grants may let components reach this machine's loopback addresses, except for the cluster's
     /// own ports. Intended for development.
     pub loopback_grants: bool,
+    /// Whether a new workload is open unless its deploy sets `callers`. Only `shardloom dev` sets this.
+    #[serde(skip)]
+    pub open_by_default: bool,
 }
 
 impl HttpConfig {

@@ -19,12 +19,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use shardloom_host as host;
 use shardloom_host::{
-    Clock, HandlerInstance, Host, InstanceContext, InstanceInfo, LoadError, PreparedHandler, Recipients,
-    ShardFunction, SharedLog, SpanSink, Weigher,
+    Clock, DeclaredSettings, HandlerInstance, Host, InstanceContext, InstanceInfo, LoadError,
+    PreparedHandler, Recipients, ShardFunction, SharedLog, SpanSink, Weigher,
 };
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
-use shardloom_protocol::workload::WorkloadLimits;
+use shardloom_protocol::workload::{StateScope, WorkloadLimits, WorkloadSpec};
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
@@ -88,11 +89,16 @@ pub struct GuestRuntime {
     cluster: Arc<ClusterClient>,
     handlers: ComponentCache<PreparedHandler>,
     shard_functions: ComponentCache<ShardFunction>,
+    /// Whether each component is a class.
+    classes: ComponentCache<bool>,
+    migrations: ComponentCache<Option<Arc<[MigrationScript]>>>,
     lines: Arc<GuestLog>,
     outgoing: Arc<OutgoingLimiter>,
     secrets: Secrets,
     /// Ensures that each component is fetched or compiled by one task at a time, however many calls need it.
     load_locks: KeyedMutex<Digest>,
+    /// The same for reading a component's sections, which must not wait for a compilation.
+    class_locks: KeyedMutex<Digest>,
     results: LoadResults,
 }
 
@@ -105,9 +111,12 @@ impl GuestRuntime {
             cluster,
             handlers: ComponentCache(Mutex::default()),
             shard_functions: ComponentCache(Mutex::default()),
+            classes: ComponentCache(Mutex::default()),
+            migrations: ComponentCache(Mutex::default()),
             lines: Arc::default(),
             outgoing: Arc::new(OutgoingLimiter::new(outgoing_requests_max)),
             load_locks: KeyedMutex::default(),
+            class_locks: KeyedMutex::default(),
             results: LoadResults::default(),
         }
     }
@@ -262,6 +271,8 @@ impl GuestRuntime {
                 let secrets = view.secrets.for_workload(&trial.workload);
                 let fetch_result = self.secrets.ensure_keys(&trial.workload, &secrets).await;
                 fetch_result.map_err(|problem| GuestError::Secrets(problem.detail))?;
+                let config = self.secrets.overlay(trial.config.clone(), &trial.workload, &secrets);
+                let config = config.map_err(|problem| GuestError::Secrets(problem.detail))?;
                 let placement = InstanceInfo {
                     shard: ShardId(0),
                     shard_count: view.shard_count(),
@@ -274,7 +285,7 @@ impl GuestRuntime {
                 let setting = InstanceContext {
                     log: SharedLog::new(self.lines.sink(&trial.workload, Some(placement.shard)), &limits),
                     info: placement,
-                    config: Arc::new(self.secrets.overlay(trial.config.clone(), &trial.workload, &secrets)),
+                    config: Arc::new(config),
                     outgoing: None,
                     clock: Clock::default(),
                     recipients: Recipients::default(),
@@ -298,10 +309,45 @@ impl GuestRuntime {
         }
     }
 
+    /// Returns whether a version runs a class, which is a component that declares settings. Fails if no live
+    /// node has the component.
+    pub async fn is_class(&self, spec: &WorkloadSpec) -> Result<bool, GuestError> {
+        if spec.http.is_some() || spec.state_scope != StateScope::Object {
+            return Ok(false);
+        }
+        let component = &spec.component;
+        if let Some(is_class) = self.classes.get(component) {
+            return Ok(is_class);
+        }
+        let _lock = self.class_locks.lock(*component).await;
+        let is_class = match self.classes.get(component) {
+            Some(is_class) => is_class,
+            None => {
+                let declared = DeclaredSettings::from_component(&Box::pin(self.bytes(component)).await?);
+                declared.is_ok_and(|declared| declared != DeclaredSettings::default())
+            }
+        };
+        self.classes.insert(*component, &is_class);
+        Ok(is_class)
+    }
+
+    /// Returns a component's migrations, if it lists them. Fails if no live node has the component.
+    pub async fn migrations(&self, component: &Digest) -> Result<Option<Arc<[MigrationScript]>>, GuestError> {
+        let _lock = self.class_locks.lock(*component).await;
+        if let Some(migrations) = self.migrations.get(component) {
+            return Ok(migrations);
+        }
+        let migrations = host::declared_migrations(&Box::pin(self.bytes(component)).await?).map(Arc::from);
+        self.migrations.insert(*component, &migrations);
+        Ok(migrations)
+    }
+
     /// Evicts the compiled components for which `keep` returns false. They remain on disk.
     pub fn retain(&self, keep: impl Fn(&Digest) -> bool) {
         self.handlers.retain(&keep);
         self.shard_functions.retain(&keep);
+        self.classes.retain(&keep);
+        self.migrations.retain(&keep);
     }
 
     /// Requests a component from each live peer in turn.

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 use axum::extract::Request;
-use axum::http::{HeaderMap, HeaderName};
+use axum::http::{Extensions, HeaderMap, HeaderName};
 use ipnet::IpNet;
 
 use super::connection::{RemoteAddr, ViaTls};
@@ -22,6 +22,33 @@ pub(super) const NAMES: [&str; 6] = [
     "x-forwarded-proto",
     "x-real-ip",
 ];
+
+/// The header in which a Worker expects its client's address.
+const CONNECTING_IP: HeaderName = HeaderName::from_static("cf-connecting-ip");
+
+/// Returns whether a request's connection is from this machine.
+pub(super) fn is_from_loopback(extensions: &Extensions) -> bool {
+    extensions
+        .get::<RemoteAddr>()
+        .is_some_and(|RemoteAddr(address)| address.ip().to_canonical().is_loopback())
+}
+
+/// Returns whether a proxy has passed the request on, by its own account.
+pub(super) fn is_forwarded(headers: &HeaderMap) -> bool {
+    NAMES.into_iter().chain(["via"]).any(|name| headers.contains_key(name))
+}
+
+/// Replaces the client's `cf-*` headers, which programs for Cloudflare trust, with the client's address.
+/// `forwarding_headers` is the result of [`ForwardingInfo::into_headers`].
+pub(super) fn set_connecting_ip(headers: &mut HeaderMap, forwarding_headers: &[(String, String)]) {
+    for name in Vec::from_iter(headers.keys().filter(|name| name.as_str().starts_with("cf-")).cloned()) {
+        headers.remove(name);
+    }
+    let addresses = forwarding_headers.iter().find(|(name, _)| name == FOR.as_str());
+    if let Some(client) = addresses.and_then(|(_, addresses)| addresses.split(',').next()?.parse().ok()) {
+        headers.insert(CONNECTING_IP, client);
+    }
+}
 
 /// How a request arrived, according to a trusted proxy or else as seen by this node.
 pub(super) struct ForwardingInfo {

@@ -101,6 +101,7 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .json(&api::workloads::LIST, workloads::list)
         .json(&api::workloads::SHOW, workloads::show)
         .json(&api::workloads::DEPLOY, workloads::deploy)
+        .json(&api::workloads::CHECK, workloads::check)
         .json(&api::workloads::UNDEPLOY, workloads::undeploy)
         .json(&api::workloads::STATE, workloads::state)
         .json(&api::objects::LIST, workloads::objects)

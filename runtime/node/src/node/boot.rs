@@ -2,6 +2,7 @@
 
 use std::net::{Ipv4Addr, Ipv6Addr, UdpSocket};
 use std::path::Path;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,7 @@ use shardloom_transport::Tunnel;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
 use super::background_tasks;
@@ -44,6 +46,7 @@ use crate::ingress::connection::TlsMode;
 use crate::ingress::connection::listener::PlainListener;
 use crate::ingress::connection::tls::TlsListener;
 use crate::ingress::{routes, startup};
+use crate::objects::flush;
 use crate::operate::rescue_token;
 use crate::server::shutdown::Shutdown;
 use crate::server::{NodeServer, record_times};
@@ -158,6 +161,8 @@ async fn run_until_shutdown(
     start_admin_server(&config, &server, &mut tasks).await?;
     tasks.spawn(failures.clone().run());
     tasks.spawn(background_tasks::run(server.clone()));
+    // Unlike the other background tasks, it continues after the server has closed.
+    tasks.spawn(flush::run(server.clone()));
     let (rescue_server, data) = (server.clone(), config.data.clone());
     tasks.spawn(async move { rescue_token::create_pending(&rescue_server, &data).await });
     tasks.spawn(record_times::run(server.clone()));
@@ -258,8 +263,16 @@ async fn shut_down(config: &NodeConfig, server: &Arc<NodeServer>, cluster: Clust
     tracing::info!("shutting down: handing over shards");
     server.begin_shutdown();
     // Shards move while the node is still serving and forwarding calls to their new owners.
-    tokio::join!(cluster.leave(wait / 2), server.wait_for_load_balancers());
+    let handover = async {
+        let mut leave = pin!(cluster.leave(wait / 2));
+        if timeout(wait * 3 / 8, &mut leave).await.is_err() {
+            // The other nodes may be stopping too. Flush while the shards still have a quorum.
+            tokio::join!(leave, flush::before_stop(server, wait / 8));
+        }
+    };
+    tokio::join!(handover, server.wait_for_load_balancers());
     server.shut_down(wait / 2).await;
+    flush::before_stop(server, wait / 2).await;
     tasks.shutdown().await;
     let traces = server.clone();
     let _ = tokio::task::spawn_blocking(move || traces.router.records.traces.shutdown()).await;

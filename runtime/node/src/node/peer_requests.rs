@@ -21,7 +21,7 @@ use crate::calls::outcome::to_wire;
 use crate::calls::request::CallKind;
 use crate::calls::router::{relays, streams};
 use crate::ingress::peer_api;
-use crate::objects::{history, inspect, live, messages, sizes, timers};
+use crate::objects::{flush, history, inspect, live, messages, sizes, timers};
 use crate::operate::backup::{self, database_export, restore};
 use crate::operate::components::missing;
 use crate::operate::deploy::{comparison, sample_keys};
@@ -133,6 +133,11 @@ impl NodeServer {
             }
             PeerRequest::SettleWrites(index) => {
                 PeerReply::Serving(Box::pin(fence::settle_local(self, index)).await)
+            }
+            PeerRequest::Flush { id, workload, close_ms } => {
+                Box::pin(flush::close_local(self, id, workload, Duration::from_millis(close_ms.into())))
+                    .await;
+                PeerReply::Ack
             }
             PeerRequest::ContentTag { shard, tail } => {
                 PeerReply::ContentTag(self.content_tags.get(shard, tail))

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use shardloom_api::messages::CHANGES_MAX;
 use shardloom_api::timers::Act;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
+use shardloom_protocol::durable_objects::is_object_key;
 use tokio::time::Instant;
 
 use crate::access::AuthorizedAction;
@@ -57,11 +58,44 @@ pub(super) async fn send(
     kind: CallKind,
     timeout: Duration,
 ) -> Result<GuestReply, Problem> {
+    check_durable_object(server, workload, &request.key, &kind)?;
     let open_call = server.router.register_call();
     let this_node = server.cluster.view().this_node;
     let deadline = Instant::now() + timeout;
     let call = CallRequest::internal(open_call.id(), request, kind, this_node, deadline);
     server.router.call(workload, None, call).await?.result.map_err(failure_problem)
+}
+
+/// Rejects a write that a Worker could never read: one under a mistyped key, or to the SDK's own rows.
+fn check_durable_object(
+    server: &NodeServer,
+    workload: &str,
+    key: &str,
+    kind: &CallKind,
+) -> Result<(), Problem> {
+    let writes = match kind {
+        CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Restore(_) => true,
+        CallKind::Sql(command) => command.is_write,
+        _ => false,
+    };
+    if !writes
+        || !server.cluster.view().workloads.get(workload).is_some_and(|now| now.spec.has_durable_objects())
+    {
+        return Ok(());
+    }
+    let detail = if !is_object_key(key) {
+        format!(
+            "{key:?} is not the key of a Durable Object, which has the form CLASS/ID; nothing was changed. To list \
+             the keys, run `shardloom objects {workload}`"
+        )
+    } else if matches!(kind, CallKind::EditRows(_)) {
+        "the rows of a Durable Object are not the program's storage; nothing was changed. Its key-value storage is \
+         the table _cf_KV, which `shardloom sql --write` can edit"
+            .to_owned()
+    } else {
+        return Ok(());
+    };
+    Err(Problem::new(Code::BadRequest, detail))
 }
 
 /// Like [`run`], on behalf of an operator. The audit log records the operator, the action and any rejection.

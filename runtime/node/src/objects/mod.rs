@@ -11,6 +11,7 @@
 
 pub(crate) mod bytes_as_text;
 pub mod erasure_notices;
+pub mod flush;
 pub mod history;
 pub mod inspect;
 mod internal_call;

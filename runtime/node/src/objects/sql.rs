@@ -8,19 +8,28 @@ use std::time::Duration;
 use shardloom_api::sql::{
     JsonSqlValue, LIST_TABLES, SqlRequest, SqlResult, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX,
 };
+use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::objects::ObjectCommand;
 use shardloom_protocol::sql::{SqlCommand, SqlReply};
 
 use super::inspect::object_scoped_workload;
-use super::internal_call::{exchange, restore_point};
+use super::internal_call::{exchange, restore_point, send};
 use crate::access::AuthorizedAction;
 use crate::calls::object_key;
 use crate::calls::request::CallKind;
+use crate::calls::task::sql::MIGRATIONS_HEADER;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// The time that a statement may wait before it starts. The owner may first have to compile SQLite.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// A validated request.
+#[derive(Clone, Debug)]
+pub struct OperatorCommand {
+    pub sql: SqlCommand,
+    skip_migrations: bool,
+}
 
 /// Checks that an object can have a database.
 pub fn check_target(server: &NodeServer, name: &str, key: &str) -> Result<(), Problem> {
@@ -29,9 +38,9 @@ pub fn check_target(server: &NodeServer, name: &str, key: &str) -> Result<(), Pr
 }
 
 /// Validates a request, and returns the command for the owner.
-pub fn to_command(request: SqlRequest) -> Result<SqlCommand, Problem> {
+pub fn to_command(request: SqlRequest) -> Result<OperatorCommand, Problem> {
     let bad_request = |message: String| Err(Problem::new(Code::BadRequest, message));
-    let SqlRequest { statement, params, named_params, write, timeout_ms, .. } = request;
+    let SqlRequest { statement, params, named_params, write, skip_migrations, timeout_ms, .. } = request;
     let timeout_ms = timeout_ms.unwrap_or(TIMEOUT_MS_DEFAULT);
     if !(1..=TIMEOUT_MS_MAX).contains(&timeout_ms) {
         return bad_request(format!("the timeout is {timeout_ms} ms; expected 1 to {TIMEOUT_MS_MAX}"));
@@ -46,7 +55,10 @@ pub fn to_command(request: SqlRequest) -> Result<SqlCommand, Problem> {
         None if write || !values.is_empty() => return bad_request("the statement is missing".into()),
         None => LIST_TABLES.to_owned(),
     };
-    Ok(SqlCommand { statement, values, names, is_write: write, timeout_ms })
+    Ok(OperatorCommand {
+        sql: SqlCommand { statement, values, names, is_write: write, timeout_ms },
+        skip_migrations,
+    })
 }
 
 /// Runs a command on the object's owner. The caller must record it in the audit log.
@@ -54,10 +66,15 @@ pub async fn execute(
     server: &NodeServer,
     name: &str,
     key: &str,
-    command: SqlCommand,
+    command: OperatorCommand,
 ) -> Result<SqlResult, Problem> {
-    let timeout = START_TIMEOUT + Duration::from_millis(command.timeout_ms.into());
-    let reply = exchange(server, name, key, CallKind::Sql(Arc::new(command)), timeout).await?;
+    let timeout = START_TIMEOUT + Duration::from_millis(command.sql.timeout_ms.into());
+    let headers =
+        Vec::from_iter((!command.skip_migrations).then(|| (MIGRATIONS_HEADER.to_owned(), String::new())));
+    let request =
+        GuestRequest { key: key.to_owned(), method: String::new(), headers, body: Bytes::new(), http: None };
+    let reply = send(server, name, request, CallKind::Sql(Arc::new(command.sql)), timeout).await?;
+    let migrations = reply.headers.iter().find(|(header, _)| header == MIGRATIONS_HEADER);
     let SqlReply { columns, rows, changes, is_changed, is_created } = decode_reply(&reply.body)?;
     let rows = rows.into_iter().map(|row| row.into_iter().map(JsonSqlValue).collect()).collect();
     Ok(SqlResult {
@@ -67,6 +84,7 @@ pub async fn execute(
         committed: is_changed,
         created: is_created,
         restore_point: restore_point(&reply),
+        migrations: migrations.and_then(|(_, count)| count.parse().ok()),
     })
 }
 
@@ -93,7 +111,7 @@ pub async fn execute_write(
     authorization: &AuthorizedAction,
     name: &str,
     key: &str,
-    command: SqlCommand,
+    command: OperatorCommand,
 ) -> Result<SqlResult, Problem> {
     let result = execute(server, name, key, command).await;
     let rejection = result.as_ref().err().map(|problem| match problem.detail.split_once(':') {

@@ -18,6 +18,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::access::AuthorizedAction;
 use crate::calls::lookup::check_not_gateway;
+use crate::objects::flush;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -40,9 +41,13 @@ pub async fn set(
     if let Some(workload) = name.and_then(|name| view.workloads.get(name)) {
         check_not_gateway(workload)?;
     }
-    let entry =
-        server.cluster.write_and_await_all_nodes(authorization, ControlCommand::SetFence(change)).await?;
-    if is_fenced { settle_all(server, entry.index).await } else { Ok(()) }
+    let workload = change.workload.clone();
+    let write = server.cluster.write_and_await_all_nodes(authorization, ControlCommand::SetFence(change));
+    if !is_fenced {
+        return write.await.map(drop);
+    }
+    let entry = flush::before(server, workload, write).await?;
+    settle_all(server, entry.index).await
 }
 
 async fn settle_all(server: &NodeServer, index: u64) -> Result<(), Problem> {

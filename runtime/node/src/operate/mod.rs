@@ -13,6 +13,7 @@ pub mod components;
 pub mod deploy;
 pub(crate) mod expired_tokens;
 pub mod fence;
+pub mod guard;
 pub mod load;
 pub mod operations;
 pub mod plans;

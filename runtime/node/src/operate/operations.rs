@@ -32,7 +32,11 @@ pub async fn abort(server: &NodeServer, authorization: &AuthorizedAction, id: u6
         .index;
     let view = server.cluster.view();
     let mut rows = 0;
-    for (name, _) in view.erasures.all().iter().filter(|(_, deleted)| **deleted == abort_index) {
+    let aborted = view.operations.ended().find(|record| record.operation.id == id);
+    let restore = aborted.and_then(|record| record.operation.restore());
+    let staged = view.restores.staging.aborted.iter().filter(|(_, number)| Some(**number) == restore);
+    for (name, _) in view.erasures.all().iter().filter(|(_, deleted)| **deleted == abort_index).chain(staged)
+    {
         rows += deletion::remove(server, name, abort_index).await?;
     }
     Ok(rows)

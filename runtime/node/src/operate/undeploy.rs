@@ -4,9 +4,11 @@ use shardloom_control::ControlCommand;
 use shardloom_control::operations::{AdminStep, DeleteState, RemoveWorkload};
 
 use super::deploy::is_valid_name;
+use super::guard::{Consent, GuardedChange};
 use super::state::deletion;
 use super::state::usage::collect_usage;
 use crate::access::AuthorizedAction;
+use crate::objects::flush;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::workload_locks::WorkloadChange;
@@ -30,17 +32,20 @@ pub async fn undeploy(
     authorization: &AuthorizedAction,
     name: String,
     mode: UndeployMode,
+    consent: Consent,
 ) -> Result<u64, Problem> {
     let _lock = server.workload_locks.acquire(WorkloadChange::Removal, &name).await?;
+    let view = server.cluster.view();
+    let change =
+        if mode == UndeployMode::KeepState { GuardedChange::Undeploy } else { GuardedChange::DeleteState };
+    consent.check_version(&view, &name)?;
+    consent.check_change(&view, &name, change)?;
+    drop(view);
     match mode {
         UndeployMode::KeepState => {
-            server
-                .cluster
-                .write_and_await_all_nodes(
-                    authorization,
-                    ControlCommand::RemoveWorkload(RemoveWorkload { name }),
-                )
-                .await?;
+            let command = ControlCommand::RemoveWorkload(RemoveWorkload { name: name.clone() });
+            let write = server.cluster.write_and_await_all_nodes(authorization, command);
+            flush::before(server, Some(name), write).await?;
             Ok(0)
         }
         UndeployMode::DeleteState { since } => delete_state(server, authorization, &name, since).await,

@@ -4,12 +4,16 @@
 use std::sync::Arc;
 
 use shardloom_api::workloads::Difference;
+use shardloom_control::level::LASTING_RULES;
 use shardloom_control::operations::ChangeVersion;
 use shardloom_control::{ControlCommand, ControlOutcome, Labels, VersionChange, WorkloadVersion};
+use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::workload::WorkloadSpec;
 
 use super::deploy::differences::differences;
+use super::deploy::inheritance::kept_rules_note;
 use super::deploy::{activation, commit};
+use super::guard::{Consent, GuardedChange};
 use crate::access::AuthorizedAction;
 use crate::operate::deploy::removed_methods;
 use crate::problem::{Code, Problem};
@@ -42,16 +46,25 @@ pub async fn promote(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     name: &str,
+    consent: Consent,
 ) -> Result<VersionChangeOutcome, Problem> {
     let _lock = server.workload_locks.acquire(WorkloadChange::Promotion, name).await?;
-    let workload = find_workload(server, name)?;
+    let workload = find_workload(server, name, consent)?;
     let target = workload.canary.as_ref().map(|canary| &canary.workload.spec);
-    let outcome = commit_change(server, authorization, &workload, VersionChange::Promote, target).await?;
+    // Earlier releases let a canary change the callers.
+    if target.is_some_and(|target| !target.callers.is_within(&workload.spec.callers)) {
+        let detail = format!(
+            "the canary of {name} admits callers that the current version refuses: roll it back, and deploy again"
+        );
+        return Err(Problem::new(Code::Refused, detail));
+    }
+    let outcome =
+        commit_change(server, authorization, &workload, VersionChange::Promote, target, consent).await?;
     Ok(VersionChangeOutcome { canary: None, ..outcome })
 }
 
 /// Ends the canary. If there is none, rolls back to version `target_version`, or by default to the previous
-/// version.
+/// version. That version keeps the current access rules in addition to its own.
 ///
 /// Fails without changing anything: with `refused` if that version is not retained, with `deploy-conflict`,
 /// or as [`activation::check`] does.
@@ -60,18 +73,28 @@ pub async fn roll_back(
     authorization: &AuthorizedAction,
     name: &str,
     target_version: Option<u64>,
+    consent: Consent,
 ) -> Result<VersionChangeOutcome, Problem> {
     let _lock = server.workload_locks.acquire(WorkloadChange::Rollback, name).await?;
-    let workload = find_workload(server, name)?;
-    let target = rollback_target(&workload, target_version).filter(|_| workload.canary.is_none());
-    commit_change(
-        server,
-        authorization,
-        &workload,
-        VersionChange::RollBack { to: target_version },
-        target.as_ref().map(|target| &target.spec),
-    )
-    .await
+    let workload = find_workload(server, name, consent)?;
+    let change = VersionChange::RollBack { to: target_version };
+    let Some(target) = rollback_target(&workload, target_version).filter(|_| workload.canary.is_none())
+    else {
+        return commit_change(server, authorization, &workload, change, None, consent).await;
+    };
+    let (mut spec, no_labels) = (target.spec.clone(), Labels::new());
+    AccessRules::new(&workload.spec, Labels::new()).restrict(&mut spec);
+    if spec != target.spec && server.cluster.view().format_level < LASTING_RULES {
+        let detail = format!(
+            "version {} of {name} has weaker access rules, and only an upgraded cluster can keep the current ones: \
+             deploy its component again instead",
+            target.version
+        );
+        return Err(Problem::new(Code::Refused, detail));
+    }
+    let mut outcome = commit_change(server, authorization, &workload, change, Some(&spec), consent).await?;
+    outcome.notes.extend(kept_rules_note(name, (&target.spec, &no_labels), (&spec, &no_labels)));
+    Ok(outcome)
 }
 
 /// Returns the version that a rollback would activate, if it is retained.
@@ -81,8 +104,9 @@ fn rollback_target(workload: &Workload, target_version: Option<u64>) -> Option<A
     find(target_version).cloned()
 }
 
-fn find_workload(server: &NodeServer, name: &str) -> Result<Arc<Workload>, Problem> {
+fn find_workload(server: &NodeServer, name: &str, consent: Consent) -> Result<Arc<Workload>, Problem> {
     let view = server.cluster.view();
+    consent.check_version(&view, name)?;
     view.workloads.get(name).cloned().ok_or_else(|| Problem::unknown_workload(&view, name))
 }
 
@@ -93,6 +117,7 @@ async fn commit_change(
     workload: &Workload,
     change: VersionChange,
     target: Option<&WorkloadSpec>,
+    consent: Consent,
 ) -> Result<VersionChangeOutcome, Problem> {
     let name = &workload.name;
     // Labels belong to the workload, so they do not change.
@@ -103,8 +128,9 @@ async fn commit_change(
     let command = ControlCommand::ChangeVersion(change);
     let receipt = match target {
         Some(target) => {
-            activation::check(server, authorization, &server.cluster.view(), name, target, &no_labels)
-                .await?;
+            let view = server.cluster.view();
+            activation::check(server, authorization, &view, name, target, &no_labels).await?;
+            consent.check_change(&view, name, GuardedChange::Activate(target))?;
             commit::write(server, authorization, name, target, command).await?.entry
         }
         None => server.cluster.write_and_await_all_nodes(authorization, command).await?,

@@ -74,6 +74,7 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
         undeployed_shard_functions: BTreeMap::new(),
         undeployed_key_sources: BTreeMap::new(),
         undeployed_object_scoped: BTreeSet::new(),
+        undeployed_rules: BTreeMap::new(),
         movable: BTreeSet::new(),
         function_locks: BTreeMap::new(),
         paused: BTreeSet::new(),
@@ -102,7 +103,7 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
     view.warnings.extend(warnings::missing_gateway_targets(&view));
     let workloads = view.workloads.values();
     view.warnings.extend(workloads.filter_map(|one| warnings::missing_secret(&one.name, &one.secrets)));
-    view.warnings.extend(warnings::readers_that_could_call(state));
+    view.warnings.extend(warnings::tokens_that_could_call(state, &view));
     view
 }
 

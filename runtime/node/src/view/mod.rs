@@ -1,6 +1,7 @@
 //! A node's view of its cluster: the applied control state, and the node's own status in it.
 
 pub(crate) mod capture;
+mod inherited;
 mod orphaned_states;
 pub mod owned_shards;
 pub mod remedies;
@@ -20,6 +21,7 @@ use shardloom_control::{
 use shardloom_control::{Fences, FunctionLock};
 use shardloom_objects::messages::RestoreHistory;
 use shardloom_objects::timers::RESTORING;
+use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::key_from::KeyFrom;
@@ -80,6 +82,8 @@ pub struct View {
     pub undeployed_key_sources: BTreeMap<String, KeyFrom>,
     /// Undeployed workloads whose state has object scope.
     pub undeployed_object_scoped: BTreeSet<String>,
+    /// The access rules of the undeployed workloads that have any.
+    pub undeployed_rules: BTreeMap<String, AccessRules>,
     /// Workloads whose key placement a deploy may be about to change. A write by such a workload must clear
     /// this flag first, unless its lock permits the write.
     pub movable: BTreeSet<String>,
@@ -227,7 +231,7 @@ pub struct WorkloadRevision {
     /// Index of the entry that created the version. A restore can bring back version numbers that were
     /// already used in this cluster.
     pub deployed_index: u64,
-    /// Index of the entry that last changed the secrets.
+    /// Identifies the last change of the secrets.
     pub secrets_changed_index: u64,
 }
 
@@ -311,7 +315,7 @@ impl Workload {
         let canary = self.canary.as_ref().map(|canary| &*canary.workload);
         std::iter::once(self).chain(canary).find_map(|version| match &version.spec.callers {
             AuthMode::Jwt { issuer, .. } => Some(issuer.as_str()),
-            AuthMode::Open | AuthMode::Token => None,
+            _ => None,
         })
     }
 
@@ -347,19 +351,22 @@ impl View {
     /// [`RestoreHistory::is_deleted_since`]. State that a restore put in its place accepts the message,
     /// because its marks record whether it was already delivered.
     pub fn is_deleted_since(&self, from: &str, to: &str, origin: u64, known_index: u64) -> bool {
-        let last_restore = |workload| self.restores.last_for_workload(workload).map(|(number, _)| number);
-        let history = RestoreHistory { origin: self.origin_of(from), restored: last_restore(from) };
-        let last_erasure = self.erasures.last(to);
-        last_restore(to) != Some(last_erasure) && history.is_deleted_since(last_erasure, origin, known_index)
+        let restored = self.restores.last_for_workload(from).map(|(number, _)| number);
+        let history = RestoreHistory { origin: self.origin_of(from), restored };
+        !self.is_state_restored(to) && history.is_deleted_since(self.erasures.last(to), origin, known_index)
+    }
+
+    /// Returns whether a workload's current namespace was created by a restore, and not by a deletion.
+    pub fn is_state_restored(&self, name: &str) -> bool {
+        self.restores.last_for_workload(name).is_some_and(|(number, _)| number == self.erasures.last(name))
     }
 
     /// Copies workloads, weights, settings and tokens from the control state.
     pub fn update_from(&mut self, state: &ControlState) {
-        let secrets = &state.secrets;
         let workload = |(name, control_workload): (&String, _)| {
             (
                 name.clone(),
-                Arc::new(Workload::from_control(name, control_workload, secrets.for_workload(name))),
+                Arc::new(Workload::from_control(name, control_workload, inherited::secrets(state, name))),
             )
         };
         self.workloads = state.workloads.iter().map(workload).collect();
@@ -384,14 +391,17 @@ impl View {
         self.undeployed_shard_functions = state.left_by.clone();
         self.undeployed_key_sources = state.keys_left_by.clone();
         self.undeployed_object_scoped = state.objects_left.clone();
+        self.undeployed_rules = state.rules_left.clone();
         self.movable = state.movable.keys().cloned().collect();
         let held_lock = |name: &String| Some((name.clone(), state.function_lock(name)?));
         self.function_locks = state.movable.keys().filter_map(held_lock).collect();
         self.paused = state.paused.clone();
+        self.paused
+            .extend(state.restores.staged().into_iter().flat_map(|restore| restore.names.keys().cloned()));
         self.fences = state.fences.clone();
         self.last_backup_unix_ms = state.last_backup_unix_ms;
         self.messages_retained_until = state.messages_retained_until();
-        self.secrets = Arc::new(secrets.clone());
+        self.secrets = Arc::new(state.secrets.clone());
         self.erasures = Arc::new(state.erasures.clone());
         self.operations = state.admin_operations.clone();
         self.restores = state.restores.clone();

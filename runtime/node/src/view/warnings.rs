@@ -5,15 +5,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use shardloom_api::nodes::NodeState;
 use shardloom_cluster::ClusterHandle;
 use shardloom_control::level::FormatLevel;
-use shardloom_control::{AccessToken, ControlState, Fences, Workload, WorkloadSecrets};
+use shardloom_control::{AccessToken, ControlState, Fences, WorkloadSecrets};
 use shardloom_protocol::admission::AuthMode;
 use shardloom_sharding::ids::NodeId;
 
 use super::remedies::sanitize;
 use super::{Member, View};
+use crate::access::is_unnamed;
 
-/// The format level of the first release in which a `reader` token cannot call workloads.
-const READERS_CANNOT_CALL: FormatLevel = FormatLevel(12);
+/// The format level of the first release in which not every token may call a workload with `--callers token`.
+const NARROWER_TOKENS: FormatLevel = FormatLevel(12);
 
 /// Warns if there are too few nodes for the configured number of replicas.
 pub(crate) fn too_few_nodes(required_count: usize, possible: usize) -> Option<String> {
@@ -74,36 +75,43 @@ pub(crate) fn missing_gateway_targets(view: &View) -> Vec<String> {
 /// Explains why a workload cannot run, if a restore has left secrets without a value.
 pub(crate) fn missing_secret(workload: &str, secrets: &WorkloadSecrets) -> Option<String> {
     let name = secrets.missing().next()?;
+    let owner = secrets.by_name[name].inherited_from.as_deref().unwrap_or(workload);
     Some(format!(
         "{workload} cannot run, because its backup names the secret {name:?} but has no value for it: run \
-         `shardloom secrets set {workload} {name}`, or remove the secret if it is no longer needed"
+         `shardloom secrets set {owner} {name}`, or remove the secret if it is no longer needed"
     ))
 }
 
 /// Names the tokens that could call a protected workload before this release, until the upgrade leaves the
 /// retained events.
-pub(crate) fn readers_that_could_call(state: &ControlState) -> Option<String> {
-    let is_protected = |workload: &Workload| workload.current.spec.callers == AuthMode::Token;
-    let could_call = |token: &AccessToken| {
-        !token.role.may_call()
-            && state
-                .workloads
-                .iter()
-                .any(|(name, workload)| is_protected(workload) && token.limits.covers(name))
+pub(crate) fn tokens_that_could_call(state: &ControlState, view: &View) -> Vec<String> {
+    let upgraded_at = match state.level() >= NARROWER_TOKENS {
+        true => state.events.raised_to(NARROWER_TOKENS).unwrap_or(0),
+        false => u64::MAX,
     };
-    let mut readers = Vec::from_iter(state.access.iter().filter(|(_, token)| could_call(token)));
-    if !readers.is_empty() && state.level() >= READERS_CANNOT_CALL {
-        let upgraded_at = state.events.raised_to(READERS_CANNOT_CALL)?;
-        readers.retain(|(_, token)| token.since < upgraded_at);
-    }
-    let names = Vec::from_iter(readers.into_iter().map(|(name, _)| name));
-    (!names.is_empty()).then(|| {
+    let old_tokens = Vec::from_iter(state.access.iter().filter(|(_, token)| token.since < upgraded_at));
+    let names = |has_lost: &dyn Fn(&AccessToken, &String) -> bool| {
+        let protected =
+            || view.workloads.values().filter(|workload| workload.spec.callers == AuthMode::Token);
+        let tokens = old_tokens.iter().filter(|(_, token)| protected().any(|one| has_lost(token, &one.name)));
+        Some(Vec::from_iter(tokens.map(|(name, _)| *name)).join(", ")).filter(|names| !names.is_empty())
+    };
+    let readers = names(&|token, workload| !token.role.may_call() && token.limits.covers(workload)).map(|names| {
         format!(
-            "since 0.3.0, these `reader` tokens cannot call workloads: {}. Give a `caller` token to any client \
-             that calls with one. Replacing the tokens removes this warning",
-            names.join(", ")
+            "since 0.3.0, these `reader` tokens cannot call workloads: {names}. Give a `caller` token to any client \
+             that calls with one. Replacing the tokens removes this warning"
         )
-    })
+    });
+    let unnamed = names(&|token, workload| {
+        token.role.may_call() && is_unnamed(token) && view.invokers.contains_key(workload)
+    });
+    let unnamed = unnamed.map(|names| {
+        format!(
+            "since 0.3.0, these tokens cannot call the workloads behind a gateway: {names}. Give any client that \
+             does so a token with --workload. Replacing the tokens removes this warning"
+        )
+    });
+    readers.into_iter().chain(unnamed).collect()
 }
 
 /// Returns a warning for each quarantined node.
@@ -132,8 +140,8 @@ pub(crate) fn labels_missing(state: &ControlState, members: &BTreeMap<NodeId, Me
         (0, _) => None,
         (excluded_nodes, all) if excluded_nodes == all => Some(format!(
             "no live node has all the labels that workloads require ({required_labels}), so nodes without them own \
-             shards. Start a node with these labels (`--label`), or redeploy the workload without \
-             `--require-label`"
+             shards. Start a node with these labels (`--label`), or redeploy the workload with \
+             `--clear require-label`"
         )),
         (count, _) => Some(format!(
             "{count} node(s) lack required labels and will not own shards while other nodes can: {}. Owners \

@@ -18,7 +18,7 @@ struct SettingCase {
 enum SettingEffect {
     /// The reply to the probe contains the marker only if the version `with` served it.
     Visible(Probe, &'static str),
-    /// The setting decides where keys live, so a canary must not change it.
+    /// The setting belongs to the whole workload, so a canary must not change it.
     Rejected,
 }
 
@@ -43,6 +43,13 @@ fn case(base: &Value, setting: &Value, effect: SettingEffect) -> SettingCase {
     SettingCase { without: base.clone(), with, effect }
 }
 
+/// Returns the case of a field that a manifest must state, because it would otherwise keep its current value.
+fn inherited(base: &Value, field: &str, default: Value, other: Value) -> SettingCase {
+    let mut without = base.clone();
+    without[field] = default;
+    case(&without, &json!({ field: other }), SettingEffect::Rejected)
+}
+
 /// Lists one case per field. Fails to compile if the struct has a field that is not listed.
 macro_rules! cases {
     ($struct:ident { $($field:ident: $case:expr,)* } $(except $nested:ident)?) => {{
@@ -64,7 +71,6 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
         setting
     };
     let function = upload("by-tenant").await;
-    let built_in = json!({ "component": faulty["component"], "shard_function": null });
     let handshake = [
         ("connection", "upgrade"),
         ("upgrade", "websocket"),
@@ -75,8 +81,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
     let mut cases = cases!(WorkloadSpec {
         component:
             case(&faulty, &json!({ "component": posted_manifest["component"] }), Visible(call("ok", ""), "no method")),
-        // A manifest without the field would keep the current function.
-        shard_function: case(&built_in, &json!({ "shard_function": function }), Rejected),
+        shard_function: inherited(&faulty, "shard_function", Value::Null, json!(function)),
         config: case(&faulty, &json!({ "config": { "word": "loud" } }), Visible(call("config", ""), "loud")),
         limits: case(
             &faulty,
@@ -88,11 +93,10 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
             &json!({ "grants": ["call:other"] }),
             Visible(call("send", "other k note 1"), r#"workload \"other\" not found"#),
         ),
-        state_scope: case(&faulty, &json!({ "state_scope": "object" }), Rejected),
+        state_scope: inherited(&faulty, "state_scope", json!("shard"), json!("object")),
         read_only: case(&posted_manifest, &json!({ "read_only": ["add"] }), Visible(call("add", "1"), "\"executed\"")),
-        callers: case(&faulty, &json!({ "callers": "token" }), Visible(call("ok", ""), "unauthenticated")),
-        key_limits:
-            case(&faulty, &json!({ "key_limits": ["*=1/min"] }), Visible(call("ok", ""), "too-many-calls")),
+        callers: inherited(&faulty, "callers", json!("open"), json!("token")),
+        key_limits: inherited(&faulty, "key_limits", json!([]), json!(["*=1/min"])),
         timeout_ms: case(
             &json!({ "component": faulty["component"], "limits": { "deadline_ms": 10_000 } }),
             &json!({ "timeout_ms": 1 }),
@@ -103,13 +107,10 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
             &json!({ "hosts": ["NAME.example"] }),
             Visible(get("/seen", &[("host", "NAME.example")]), "status=200"),
         ),
-        host_only: case(&faulty, &json!({ "host_only": ["ok"] }), Visible(call("ok", ""), "forbidden")),
+        host_only: inherited(&faulty, "host_only", json!([]), json!(["ok"])),
         resident: case(&room, &json!({ "resident": true }), Visible(call("memory", ""), "resident=true")),
         interrupting: case(&room, &json!({ "interrupting": ["stop"] }), Visible(call("stop", "deny"), "denied")),
-        history_seconds: SettingCase {
-            without: case(&room, &json!({ "history_seconds": 0 }), Rejected).with,
-            ..case(&room, &json!({ "history_seconds": 60 }), Rejected)
-        },
+        history_seconds: inherited(&room, "history_seconds", json!(0), json!(60)),
         origins: SettingCase {
             without: case(&web, &json!({ "origins": ["https://page.example"] }), Rejected).with,
             with: web.clone(),

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test that cannot go on has failed")]
 
 mod access;
+mod authorize;
 mod callers;
 mod calls;
 mod canary_settings;
@@ -16,6 +17,7 @@ mod deploys;
 mod events;
 mod expiry;
 mod feeds;
+mod first_deploy;
 mod guests;
 mod handover;
 mod history;

@@ -120,18 +120,19 @@ async fn pending_write_follows_function_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn write_clears_movable_flag() {
+async fn any_call_clears_movable_flag() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
     assert_eq!(deploy(&client, "w", "word-count", None).await.status, 200);
     // Simulate a deploy that sets the flag before checking for state, and whose node then dies.
     let movable = SetMovable { name: "w".into(), movable: true };
-    cluster.write(ControlCommand::SetMovable(movable)).await;
-    assert!(cluster.view(1).movable.contains("w"));
-    assert_eq!(client.call("w", "acme:1", "get", b"").await.text(), "0");
-    assert!(cluster.view(1).movable.contains("w"), "reading changes nothing");
-    assert_eq!(client.call("w", "acme:1", "add", b"5").await.text(), "5");
-    assert!(cluster.view(0).movable.is_empty());
+    // Until the flag is cleared, the owner cannot know that no other shard has written the key.
+    for (method, body, total) in [("get", &b""[..], "0"), ("add", b"5", "5")] {
+        cluster.write(ControlCommand::SetMovable(movable.clone())).await;
+        assert!(cluster.view(1).movable.contains("w"));
+        assert_eq!(client.call("w", "acme:1", method, body).await.text(), total);
+        until("the flag is cleared", || cluster.view(0).movable.is_empty()).await;
+    }
     deploy(&client, "w", "word-count", Some("by-tenant")).await.problem(409, "refused", "no");
     assert_eq!(client.call("w", "acme:1", "get", b"").await.text(), "5");
 }

@@ -112,6 +112,7 @@ rpcs! {
 
     // Status
     Serving => Serving(Vec<ShardId>);
+    Flush { id: u128, workload: Option<String>, close_ms: u32 } => Ack;
     SettleWrites(u64) => Serving(Vec<ShardId>);
     ContentTag { shard: ShardId, tail: Tail } => ContentTag(Option<u64>);
     Loads => Loads(Vec<ShardLoad>);

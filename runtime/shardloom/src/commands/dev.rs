@@ -20,6 +20,7 @@ use shardloom_protocol::origin::Origin;
 
 use super::dev_cluster::DevCluster;
 use super::dev_home::{DevHome, NODES_MAX};
+use super::dev_members;
 
 /// The origins of a developer's own web server, such as Vite.
 const LOCAL_ORIGINS: [&str; 3] = ["http://localhost:*", "http://127.0.0.1:*", "http://[::1]:*"];
@@ -93,6 +94,7 @@ impl Dev {
         // immediately.
         let watch = self.watch.clone().map(ProjectWatcher::new).transpose()?;
         let home = DevHome::open(data, self.http_port, self.nodes)?;
+        dev_members::check_directories(&home)?;
         let mut cluster = DevCluster::new(&home)?;
         let has_saved_token = home.has_cluster();
         self.report_changes(&home);

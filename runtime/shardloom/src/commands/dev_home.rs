@@ -1,6 +1,7 @@
 //! The data directories and ports of the `shardloom dev` nodes.
 
 use std::collections::BTreeSet;
+use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::{fs, io};
@@ -126,7 +127,7 @@ impl<'a> DevHome<'a> {
 
     fn save(&self, name: &str, text: &str) -> anyhow::Result<()> {
         let file = self.data.join(name);
-        let result = fs::create_dir_all(self.data).and_then(|()| fs::write(&file, text));
+        let result = fs::create_dir_all(self.data).and_then(|()| write_atomically(&file, text));
         result.with_context(|| file.display().to_string())
     }
 
@@ -148,7 +149,7 @@ impl<'a> DevHome<'a> {
     }
 
     /// Returns the nodes that have data and were not removed.
-    fn members(&self) -> impl Iterator<Item = u16> {
+    pub(super) fn members(&self) -> impl Iterator<Item = u16> {
         (1..=NODES_MAX).filter(|index| self.has_data(*index) && !self.is_removed(*index))
     }
 
@@ -184,7 +185,7 @@ impl<'a> DevHome<'a> {
     /// Records that a node was removed from the cluster, until its data is deleted.
     pub(super) fn mark_removed(&self, index: u16) -> anyhow::Result<()> {
         let file = self.removed_file(index);
-        fs::write(&file, "This node was removed from its cluster.\n")
+        write_atomically(&file, "This node was removed from its cluster.\n")
             .with_context(|| file.display().to_string())?;
         self.save_members()
     }
@@ -211,6 +212,7 @@ impl<'a> DevHome<'a> {
         config.timings.shutdown_ms = SHUTDOWN_MS;
         config.timings.drain_ms = 0;
         config.http.loopback_grants = true;
+        config.http.open_by_default = true;
         config
     }
 
@@ -263,6 +265,16 @@ impl<'a> DevHome<'a> {
         };
         anyhow!("{protocol} port {} {reason} ({error}): {advice}", address.port())
     }
+}
+
+/// Replaces a file so that a crash leaves its old or its new text.
+fn write_atomically(file: &Path, text: &str) -> io::Result<()> {
+    let staged_path = file.with_extension("new");
+    let mut staged = fs::File::create(&staged_path)?;
+    staged.write_all(text.as_bytes())?;
+    staged.sync_all()?;
+    fs::rename(&staged_path, file)?;
+    file.parent().map_or(Ok(()), |directory| fs::File::open(directory)?.sync_all())
 }
 
 fn is_node_directory(directory: &Path) -> bool {
@@ -322,6 +334,17 @@ mod tests {
         assert_eq!([1, 2, 3].map(|index| home.is_removed(index)), [false, true, false]);
         fs::remove_dir_all(home.directory(2)).unwrap();
         assert!(!home.is_removed(2));
+    }
+
+    #[test]
+    fn marker_file_is_never_changed_in_place() {
+        let directory = tempfile::tempdir().unwrap();
+        let home = DevHome { data: directory.path(), http_port: 9080, nodes: 3 };
+        home.save(MEMBERS_FILE, "1 2").unwrap();
+        let old_file = fs::File::open(directory.path().join(MEMBERS_FILE)).unwrap();
+        home.save(MEMBERS_FILE, "1 2 3").unwrap();
+        assert_eq!(io::read_to_string(old_file).unwrap(), "1 2");
+        assert_eq!(home.saved_members().len(), 3);
     }
 
     #[test]

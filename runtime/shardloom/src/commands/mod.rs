@@ -4,6 +4,7 @@
 mod dev;
 mod dev_cluster;
 mod dev_home;
+mod dev_members;
 mod health;
 mod help;
 mod node;
@@ -57,6 +58,7 @@ pub(crate) fn run() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return report_parse_error(&error),
     };
+    global.apply_to_hints();
     let is_json = global.output().is_json();
     let result = match command {
         Command::Compile => return shardloom_host::compile_child_main(),

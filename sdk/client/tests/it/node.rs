@@ -16,6 +16,8 @@ use serde_json::json;
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 
+const CLUSTER_HEADER: &str = "shardloom-cluster";
+
 /// A mock node's response to a call.
 #[derive(Debug, Clone)]
 pub(crate) enum MockResponse {
@@ -31,6 +33,8 @@ pub(crate) enum MockResponse {
     Hang,
     /// Opens a feed with these lines.
     Events(String, FeedEnding),
+    /// Adds this cluster ID to a response, and rejects requests for other clusters.
+    InCluster(&'static str, Box<MockResponse>),
 }
 
 /// The behavior of a feed after it has sent its lines.
@@ -139,6 +143,7 @@ async fn respond(
     let (head, body) = request.into_parts();
     let path = head.uri.path_and_query().map_or_else(String::new, ToString::to_string);
     let body = body.collect().await.map_err(|_| HangUp)?.to_bytes();
+    let intended_cluster = head.headers.get(CLUSTER_HEADER).cloned();
     let earlier_calls = {
         let mut log = log.lock().expect("no script panics");
         log.calls.push(ReceivedCall {
@@ -149,8 +154,17 @@ async fn respond(
         });
         log.calls.len() - 1
     };
-    let response = Response::builder();
-    let response = match script(&path, earlier_calls) {
+    let (mut response, mut scripted) = (Response::builder(), script(&path, earlier_calls));
+    if let MockResponse::InCluster(id, inner) = scripted {
+        response = response.header(CLUSTER_HEADER, id);
+        scripted = match intended_cluster {
+            Some(intended) if intended != id => {
+                MockResponse::Problem { status: 421, code: "wrong-cluster", executed: "no", retryable: false }
+            }
+            _ => *inner,
+        };
+    }
+    let response = match scripted {
         MockResponse::Success { node, shard, epoch, http } => {
             let mut response = response
                 .header("shardloom-node", format!("{node:016x}"))
@@ -171,7 +185,7 @@ async fn respond(
             response.status(status).header("content-type", kind).body(Full::new(body.to_string().into()))
         }
         MockResponse::Raw(status, text) => response.status(status).body(Full::new(text.into())),
-        MockResponse::HangUp => return Err(HangUp),
+        MockResponse::HangUp | MockResponse::InCluster(..) => return Err(HangUp),
         MockResponse::Hang => std::future::pending().await,
         MockResponse::Events(lines, ending) => {
             let body = Either::Right(FeedBody { lines: Some(lines.into()), is_flushed: false, ending });

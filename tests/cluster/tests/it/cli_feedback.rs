@@ -123,9 +123,10 @@ fn logs_names_unreachable_node() {
         cluster.kill(dead_node)?;
         let output = cluster.cli_output(&["logs"])?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.success(), "the command failed although other nodes are up: {stderr}");
-        ensure!(stderr.contains(&format!("node {id} is unreachable")), "{stderr}");
+        let notice = format!("the logs of node {id} are missing");
+        ensure!(!output.status.success() && stderr.contains(&notice), "{stderr}");
         ensure!(!stderr.contains("cannot reach any node"), "{stderr}");
+        cluster.cli(&["logs", "--node", &cluster.id_of((dead_node + 1) % 3)?])?;
 
         // A logged-in user who specifies only the dead node.
         let home = cluster.directory().join("home");
@@ -140,7 +141,7 @@ fn logs_names_unreachable_node() {
         ensure!(login.wait()?.success(), "the login failed");
         let output = command_as_user(vec![cluster.url(dead_node, "")], &["logs"])?.output()?;
         let stderr = String::from_utf8_lossy(&output.stderr).into_owned();
-        ensure!(output.status.success() && stderr.contains(&format!("node {id} is unreachable")), "{stderr}");
+        ensure!(stderr.contains("falling back") && stderr.contains(&notice), "{stderr}");
         Ok(())
     });
 }
@@ -327,20 +328,23 @@ pub(crate) fn non_loopback_address(node: SocketAddr) -> Result<String> {
 }
 
 #[test]
-fn token_over_plain_http_warns() {
+fn token_needs_https_or_a_flag() {
     with_cluster(ClusterOptions::new(1), |cluster| {
         let server = non_loopback_address(cluster.node(0).addresses.http)?;
         let line = CommandLine { servers: vec![server], ..cluster.command_line() };
-        let stderr_text = |args: &[&str]| -> Result<String> {
-            let output = line.command(args)?.output()?;
-            let stderr_text = String::from_utf8_lossy(&output.stderr).into_owned();
-            ensure!(output.status.success(), "{args:?}: {stderr_text}");
-            Ok(stderr_text)
-        };
-        let warning = stderr_text(&["nodes"])?;
-        ensure!(warning.matches("unencrypted").count() == 1, "{warning}");
-        let allowed_stderr = stderr_text(&["nodes", "--plain-http"])?;
-        ensure!(!allowed_stderr.contains("unencrypted"), "{allowed_stderr}");
+        let run =
+            |args: &[&str]| anyhow::Ok(line.command(args)?.env_remove("SHARDLOOM_PLAIN_HTTP").output()?);
+        for args in
+            [&["nodes"][..], &["logs"], &["events"], &["token", "create", "--role=reader", "--name=a"]]
+        {
+            let output = run(args)?;
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            ensure!(!output.status.success() && stderr.contains("token was not sent"), "{args:?}: {stderr}");
+        }
+        for args in [&["nodes", "--plain-http"][..], &["health"]] {
+            let output = run(args)?;
+            ensure!(output.status.success(), "{args:?}: {output:?}");
+        }
         Ok(())
     });
 }

@@ -119,24 +119,3 @@ fn only_the_sender_reads_the_reply_to_a_message() {
         Ok(())
     });
 }
-
-#[test]
-fn denied_caller_leaves_nothing_behind() {
-    with_cluster(options(1), |cluster| {
-        cluster.deploy("room", "w", &["--state-scope=object", "--resident"])?;
-        cluster.call(0, "w", "k", "add", b"")?.ensure_ok()?;
-        ensure!(cluster.call(0, "w", "k", "private", b"")?.code() == "failed");
-        let sent = cluster.request(0, "POST", "/v1/send/w/k?method=private").send()?;
-        let result =
-            cluster.request(0, "GET", &format!("{}?wait_ms=10000", sent.header("location"))).send()?;
-        ensure!(result.text().contains("not authorized"), "{}", result.text());
-        ensure!(cluster.cli(&["messages", "w", "--dead-letters"])?.trim() == "no messages");
-        ensure!(cluster.call(0, "w", "k", "memory", b"")?.text() == "1 resident=true");
-        let metrics = cluster.admin(0, "GET", "/metrics").send()?.text();
-        let has_calls = |outcome: &str| {
-            metrics.contains(&format!("shardloom_call_seconds_count{{workload=\"w\",outcome=\"{outcome}\"}}"))
-        };
-        ensure!(has_calls("forbidden") && !has_calls("failed"), "{metrics}");
-        Ok(())
-    });
-}

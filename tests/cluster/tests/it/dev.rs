@@ -269,6 +269,31 @@ fn restart_keeps_the_nodes_and_reports_other_flags() -> Result<()> {
 }
 
 #[test]
+fn swapped_or_foreign_node_directory_is_rejected() -> Result<()> {
+    let (mut dev, mut foreign) = (DevProcess::new()?, DevProcess::new()?);
+    for process in [&mut dev, &mut foreign] {
+        process.start(NODES)?;
+        process.stop()?;
+    }
+    let (own, aside) = (dev.data().join("node-2"), dev.file("aside"));
+    for (other, cause) in
+        [(dev.data().join("node-3"), "original names"), (foreign.data().join("node-2"), "belongs to cluster")]
+    {
+        let swap = || {
+            [(&own, &aside), (&other, &own), (&aside, &other)]
+                .into_iter()
+                .try_for_each(|(from, to)| std::fs::rename(from, to))
+        };
+        swap()?;
+        let error = cli_error(&dev, &["dev", "--data", &dev.data().display().to_string()])?;
+        ensure!(error.contains(cause), "{error}");
+        swap()?;
+    }
+    dev.start(NODES)?;
+    dev.stop()
+}
+
+#[test]
 fn start_completes_an_interrupted_join() -> Result<()> {
     let mut dev = DevProcess::new()?;
     let mut command = dev.command()?;

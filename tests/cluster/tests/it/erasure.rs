@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
@@ -69,7 +69,11 @@ fn erase_removes_only_target_object() {
         ensure!(note(1)?.status == 502, "a retry restored the erased note");
 
         call_text(cluster, "posted", &similar_key, "add", "5")?;
-        let repeat_output = cluster.cli(&["erase", "posted", CUSTOMER])?;
+        for key in [CUSTOMER, &format!("{similar_key}\r")] {
+            let error = cluster.cli(&["erase", "posted", key]).err().context("erasing nothing succeeded")?;
+            ensure!(error.to_string().contains("has no data in"), "{error}");
+        }
+        let repeat_output = cluster.cli(&["erase", "posted", CUSTOMER, "--if-exists"])?;
         ensure!(repeat_output.contains("has no data in"), "{repeat_output}");
         ensure!(call_text(cluster, "posted", &similar_key, "get", "")? == "5");
         let send_output =

@@ -1,6 +1,7 @@
 //! Tests of clusters of real node processes, one file per area.
 
 mod access_control;
+mod access_rules;
 mod backup;
 mod bench;
 mod bucket_backup;
@@ -8,9 +9,11 @@ mod calls;
 mod certificate_rotation;
 mod cli_feedback;
 mod compile_failures;
+mod complete_lists;
 mod confidentiality;
 mod contention;
 mod corruption;
+mod damaged_components;
 mod deploy;
 mod dev;
 mod discovery;
@@ -88,3 +91,4 @@ mod warnings;
 mod websocket_suite;
 mod why;
 mod workflow_commands;
+mod wrong_cluster;

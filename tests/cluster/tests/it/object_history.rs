@@ -189,7 +189,14 @@ fn erase_reaches_offline_former_owner() {
 
         cluster.kill(owner)?;
         cluster.wait("the object to be erased", DEADLINE, |cluster| {
-            cluster.cli(&["erase", "shop", CUSTOMER, "--server", &cluster.url(cluster.first_running()?, "")])
+            cluster.cli(&[
+                "erase",
+                "shop",
+                CUSTOMER,
+                "--if-exists",
+                "--server",
+                &cluster.url(cluster.first_running()?, ""),
+            ])
         })?;
         cluster.restart(owner)?;
         cluster.wait("every node to drop the failure", DEADLINE, |cluster| {

@@ -57,7 +57,7 @@ fn large_object_is_listed_in_pages() {
         }
         let (mut found, mut cursor) = (Vec::new(), None::<String>);
         loop {
-            let mut args = vec!["state", "carts", &key, "--json"];
+            let mut args = vec!["state", "carts", &key, "--json", "--page"];
             args.extend(cursor.iter().flat_map(|cursor| ["--after", cursor]));
             let page: Value = serde_json::from_str(&cluster.cli(&args)?)?;
             found
@@ -69,6 +69,8 @@ fn large_object_is_listed_in_pages() {
         }
         let expected: Vec<String> = (0..ROWS).map(|row| format!("\"row-{row:03}\"")).collect();
         ensure!(found == expected, "{} rows were returned, the last is {:?}", found.len(), found.last());
+        let all: Value = serde_json::from_str(&cluster.cli(&["state", "carts", &key, "--json"])?)?;
+        ensure!(all["rows"].as_array().map(Vec::len) == Some(ROWS), "the default list is incomplete");
         Ok(())
     });
 }

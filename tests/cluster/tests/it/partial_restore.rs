@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use shardloom_harness::ClusterOptions;
+use shardloom_harness::clients::join_client;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
 use crate::backup::{back_up, check_cli_fails};
@@ -203,17 +204,52 @@ fn converts_shard_scope_to_object_scope() {
 }
 
 #[test]
-fn restore_warns_about_wider_access() {
+fn restore_keeps_access_rules() {
     with_cluster(options(1), |cluster| {
         cluster.deploy("counter", "w", &[])?;
-        let backup = back_up(cluster, "open")?;
+        let open = back_up(cluster, "open")?;
         cluster.deploy("counter", "w", &["--callers", "token", "--host-only", "add"])?;
-        for expected in [2, 0] {
-            let output = cluster.cli_output(&["restore", &backup, "--workload", "w"])?;
-            let stderr = String::from_utf8(output.stderr)?;
-            ensure!(output.status.success(), "{stderr}");
-            ensure!(stderr.matches("the restore removes").count() == expected, "{stderr}");
-        }
+        let is_protected = || {
+            let by_admin = cluster.admin(0, "POST", "/v1/call/w/ada?method=add").body("1").send()?;
+            anyhow::Ok((cluster.call(0, "w", "ada", "get", b"")?.status, by_admin.status) == (401, 403))
+        };
+        cluster.cli(&["restore", &open, "--workload", "w"])?;
+        ensure!(is_protected()?, "the restore has opened the workload");
+
+        // The backup of an undeployed workload has its rules too.
+        cluster.cli(&["undeploy", "w"])?;
+        let undeployed = back_up(cluster, "undeployed")?;
+        cluster.cli(&["undeploy", "w", "--delete-state"])?;
+        cluster.cli(&["restore", &undeployed])?;
+        cluster.cli(&[
+            "deploy",
+            &shardloom_harness::artefacts::guest("counter")?.to_string_lossy(),
+            "--name",
+            "w",
+        ])?;
+        ensure!(is_protected()?, "the backup has lost the rules");
+        Ok(())
+    });
+}
+
+#[test]
+fn call_outliving_a_restore_is_retryable() {
+    with_cluster(options(1), |cluster| {
+        cluster.deploy("scripted", "w", &["--limit", "deadline_ms=60000"])?;
+        let empty = back_up(cluster, "empty")?;
+        let slow = cluster.request(0, "POST", "/v1/call/w/ada").body("add sum 1\nbusy 3000");
+        let reply = std::thread::scope(|scope| {
+            let slow =
+                scope.spawn(|| slow.header("shardloom-timeout-ms", "60000").timeout(WAIT_TIMEOUT).send());
+            cluster.wait("the slow call to be in flight", WAIT_TIMEOUT, |cluster| {
+                ensure!(cluster.metric::<u64>(0, "shardloom_calls_in_flight")? == 1, "it has not arrived");
+                Ok(())
+            })?;
+            cluster.cli(&["restore", &empty, "--workload", "w"])?;
+            join_client(slow)?
+        })?;
+        let problem: Value = reply.json()?;
+        ensure!(problem["code"] == "shard-unavailable" && problem["retryable"] == true, "{problem}");
         Ok(())
     });
 }

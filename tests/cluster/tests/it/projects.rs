@@ -197,6 +197,31 @@ fn keys_on_one_shard_are_isolated() {
     });
 }
 
+#[test]
+fn built_file_keeps_the_scope_of_its_project() {
+    if !has_tool("zig") {
+        return;
+    }
+    with_cluster(ClusterOptions::new(1), |cluster| {
+        run_ok(cluster, &["new", "cart", "--lang", "c", "--http"])?;
+        edit(cluster, "cart/shardloom.toml", "\"object\"", "\"shard\"")?;
+        run_ok(cluster, &["build", "cart"])?;
+        // Outside its project, only the file can tell the scope.
+        let copy = cluster.directory().join("copy.wasm");
+        fs::copy(cluster.directory().join("cart/cart.wasm"), &copy)?;
+        cluster.deploy_file(&copy, "copy", &[])?;
+        let workload = cluster.admin(0, "GET", "/v1/workloads/copy").send()?.ensure_ok()?.text();
+        ensure!(!workload.contains(r#""state_scope":"object""#), "{workload}");
+        edit(cluster, "cart/shardloom.toml", "\"shard\"", "\"object\"")?;
+        run_ok(cluster, &["build", "cart"])?;
+        fs::copy(cluster.directory().join("cart/cart.wasm"), &copy)?;
+        cluster.deploy_file(&copy, "copy", &[])?;
+        let workload = cluster.admin(0, "GET", "/v1/workloads/copy").send()?.ensure_ok()?.text();
+        ensure!(workload.contains(r#""state_scope":"object""#), "{workload}");
+        Ok(())
+    });
+}
+
 /// A script for a new Python project that counts the calls of two keys.
 const SCOPE_SCRIPT: &str = r#"
 from shardloom_testing import world

@@ -67,7 +67,7 @@ fn destructive_commands_warn_scripts() {
             (&["restore", &backup, "--workload=w"][..], "add --workload sender"),
             (&["restore", &backup, "--workload=sender"], "add --workload w"),
             (&["to-objects", "w", &conversion], "stays offline"),
-            (&["erase", "w", "ada"], "permanently erases"),
+            (&["erase", "w", "ada", "--if-exists"], "permanently erases"),
             (&["undeploy", "sender", "--delete-state"], "yet to deliver"),
             (&["settings", "set", "replicas=1"], "deletes 2 of 3 replicas"),
             (&["repair", "shards", "--unavailable", "--accept-data-loss"], "earlier values"),

@@ -161,7 +161,15 @@ impl AdminLoad {
     fn deploy(&self, interrupt: Option<&mut Random>) -> Result<()> {
         let (guest, config) = (artefacts::guest("counter")?, format!("--config=time={}", now()));
         self.command(
-            &["deploy", &guest.to_string_lossy(), "--name", WORKLOAD, "--state-scope=object", &config],
+            &[
+                "deploy",
+                &guest.to_string_lossy(),
+                "--name",
+                WORKLOAD,
+                "--state-scope=object",
+                "--callers=open",
+                &config,
+            ],
             interrupt,
         )
     }

@@ -5,6 +5,7 @@ mod bootstrap;
 mod history;
 mod ledger;
 mod liveness;
+mod replacement;
 
 use std::sync::atomic::AtomicU64;
 
@@ -34,6 +35,9 @@ pub(crate) fn run(plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
         Scenario::Messages => messages(&mut start_cluster(nemesis, random)?, plan, nemesis),
         Scenario::Sql => sql(&mut start_cluster(nemesis, random)?, plan, nemesis),
         Scenario::Admin => admin::run(&mut start_cluster(nemesis, random)?, plan, nemesis, random),
+        Scenario::Replacement => {
+            replacement::run(&mut start_cluster(nemesis, random)?, plan, nemesis, random)
+        }
         Scenario::Liveness => {
             liveness::restrict_faults(plan, nemesis, random);
             liveness::run(&mut start_cluster(nemesis, random)?, plan, nemesis, random)
@@ -46,7 +50,9 @@ pub(crate) fn run(plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
 /// Returns whether a scenario can inject this kind of fault.
 pub(crate) fn injects(scenario: Scenario, kind: FaultKind) -> bool {
     match scenario {
-        Scenario::Calls | Scenario::Messages | Scenario::Sql | Scenario::Admin => true,
+        Scenario::Calls | Scenario::Messages | Scenario::Sql | Scenario::Admin | Scenario::Replacement => {
+            true
+        }
         Scenario::Liveness => liveness::KINDS.contains(&kind),
         Scenario::Procedures | Scenario::Bootstrap => false,
     }

@@ -103,6 +103,17 @@ pub(super) fn authorization(client: &ClassClient<'_>) -> Result<()> {
         let message = format!("not authorized to call {method}");
         client.expect_rejection("locked", method, body, Rejection::Failed, &message)?;
     }
+    let message = client.path("locked", "add").replacen("/call/", "/send/", 1);
+    for (reply, reason) in [
+        (client.call("locked", "add", "[1]")?, Some("denied")),
+        (client.cluster.request(0, "POST", &message).body("[1]").send()?, Some("denied")),
+        (client.call("a", "nothing", "")?, Some("unknown-method")),
+        (client.call("a", "add", "[true]")?, None),
+    ] {
+        let problem: serde_json::Value = reply.json()?;
+        let has_code_in_text = problem["detail"].as_str().is_none_or(|detail| detail.contains("[shardloom:"));
+        ensure!(problem["reason"].as_str() == reason && !has_code_in_text, "expected {reason:?}: {problem}");
+    }
     let forged = client.cluster.request(0, "POST", &client.path("locked", "add")).body("[1]");
     let forged = forged.header("shardloom-from", "message other key").send()?;
     ensure!(forged.code() == "failed", "a forged origin returned {}", forged.text());

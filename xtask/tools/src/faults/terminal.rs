@@ -136,7 +136,9 @@ impl Terminal {
 
     fn deploy_args(&self, config: &str) -> Vec<String> {
         let guest = self.guest.display().to_string();
-        ["deploy", &guest, "--name", &self.sums.workload, "--config", config].map(str::to_owned).into()
+        ["deploy", &guest, "--name", &self.sums.workload, "--callers=open", "--config", config]
+            .map(str::to_owned)
+            .into()
     }
 
     /// Deploys the workload, whatever its current state.

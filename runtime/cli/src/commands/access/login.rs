@@ -19,7 +19,7 @@ use crate::waiting::WaitReporter;
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom login --server https://node-1.example:7080 --token-file admin.token
-  ssh node-1 sudo cat /var/lib/shardloom/admin.token | shardloom login --server http://node-1:7080")]
+  ssh node-1 sudo cat /var/lib/shardloom/admin.token | shardloom login --server https://node-1:7080")]
 pub struct Login {
     /// Read the token from this file instead of standard input.
     #[arg(long, value_name = "FILE")]

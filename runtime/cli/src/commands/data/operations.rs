@@ -53,7 +53,7 @@ enum OperationsAction {
     },
     /// Abort an operation and release its locks.
     ///
-    /// If you abort a restore, the workloads that were being restored are left with no state.
+    /// The workloads of a restore or a conversion return to the state that they had before it.
     #[command(after_help = "Example:
   shardloom operations abort 412")]
     Abort {

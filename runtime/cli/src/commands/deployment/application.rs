@@ -7,13 +7,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::anyhow;
 use shardloom_api::components::UploadQuery;
-use shardloom_api::manifest::Manifest;
-use shardloom_api::workloads::{DEPLOY, Deploy as Deployed};
+use shardloom_api::manifest::{InheritedField, Manifest};
+use shardloom_api::workloads::{CHECK, DEPLOY, Deploy as Deployed, DeployQuery};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::WorkloadSpec;
 use ureq::http::Uri;
 
-use crate::client::{ApiResponse, Client, LONG_TIMEOUT};
+use crate::client::{ApiResponse, Client, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component};
 use crate::deploy_options::DeployOptions;
 use crate::progress;
@@ -69,17 +69,30 @@ impl BuiltWorkload {
         self.shard_function.as_deref().filter(|path| !is_built_in(path))
     }
 
+    /// Returns the consequences that the deploy would have.
+    pub(super) fn consequences(&self, client: &Client) -> anyhow::Result<Vec<String>> {
+        let manifest = Manifest { spec: self.spec()?, ..Manifest::default() };
+        // The deploy reports any error, and is refused if it has consequences after all.
+        let response = client.request(&CHECK, &self.name, &(), &manifest, SHORT_TIMEOUT);
+        Ok(response.map(|response| response.value.consequences).unwrap_or_default())
+    }
+
     /// Uploads and deploys the workload. `base` has the manifest's fields that the options do not cover.
-    pub(super) fn deploy(&self, client: &Client, base: Manifest) -> anyhow::Result<ApiResponse<Deployed>> {
-        let mut spec = self.spec()?;
+    pub(super) fn deploy(
+        &self,
+        client: &Client,
+        base: Manifest,
+        force: bool,
+    ) -> anyhow::Result<ApiResponse<Deployed>> {
+        let mut manifest = Manifest { spec: self.spec()?, ..base };
         let query = UploadQuery { allow_missing_imports: self.options.allow_missing_imports };
-        spec.component = upload(client, &self.component, &query)?;
+        manifest.spec.component = upload(client, &self.component, &query)?;
         let function = self.shard_function_file().map(|file| upload(client, file, &UploadQuery::default()));
-        spec.shard_function = function.transpose()?;
-        let uses_built_in_function = self.shard_function.as_deref().is_some_and(is_built_in);
-        let manifest = Manifest { spec, uses_built_in_function, ..base };
+        manifest.spec.shard_function = function.transpose()?;
+        manifest.stated_defaults.extend(self.options.stated_fields());
+        manifest.stated_defaults.extend(self.shard_function.as_ref().map(|_| InheritedField::ShardFunction));
         let wait = progress::spinner(format!("compiling and validating {} on every node", self.name));
-        let result = client.request(&DEPLOY, &self.name, &(), &manifest, LONG_TIMEOUT);
+        let result = client.request(&DEPLOY, &self.name, &DeployQuery { force }, &manifest, LONG_TIMEOUT);
         wait.finish_and_clear();
         Ok(result?)
     }

@@ -8,7 +8,6 @@ use shardloom_protocol::workload::WorkloadSpec;
 use super::application::BuiltWorkload;
 use super::gateway_links::list_workloads;
 use crate::client::Client;
-use crate::commands::durable_objects::lost_classes;
 use crate::prompt::require_consent;
 
 pub(super) const COPY_ADVICE: &str =
@@ -20,13 +19,14 @@ struct ApplicationGuard {
     risks: Vec<String>,
 }
 
-/// Checks the workloads of one deploy, of which only the last can be a gateway.
+/// Checks the workloads of one deploy, of which only the last can be a gateway. Returns whether the user has
+/// accepted consequences that the node reports.
 pub(super) fn guard_application(
     client: &Client,
     workloads: &[BuiltWorkload],
     yes: bool,
-) -> anyhow::Result<()> {
-    let Some((last, listed)) = workloads.split_last() else { return Ok(()) };
+) -> anyhow::Result<bool> {
+    let Some((last, listed)) = workloads.split_last() else { return Ok(false) };
     let deployed =
         list_workloads(client).into_iter().map(|workload| (workload.name, workload.spec)).collect();
     let mut guard = ApplicationGuard { deployed, risks: Vec::new() };
@@ -42,15 +42,22 @@ pub(super) fn guard_application(
         guard.check_new_target(&workload.name, &last.name, &last_spec);
         guard.check_references(&workload.name, &spec, &last_spec);
     }
+    let own_risks = guard.risks.len();
     for workload in workloads {
-        guard.check_losses(&workload.name, &workload.spec()?);
+        guard.risks.extend(workload.consequences(client)?);
     }
-    if !guard.risks.is_empty() && !last_spec.is_gateway() {
-        guard
-            .risks
-            .insert(0, "To update an application, deploy its directory instead of one file.".to_owned());
+    let needs_force = guard.risks.len() > own_risks;
+    let is_application = guard.gateway_of(&last.name).is_some()
+        || guard.deployed.get(&last.name).is_some_and(WorkloadSpec::is_gateway);
+    if !guard.risks.is_empty() {
+        if is_application && !last_spec.is_gateway() {
+            guard
+                .risks
+                .insert(0, "To update an application, deploy its directory instead of one file.".to_owned());
+        }
+        require_consent(yes, &guard.risks.join("\n"))?;
     }
-    if guard.risks.is_empty() { Ok(()) } else { require_consent(yes, &guard.risks.join("\n")) }
+    Ok(needs_force)
 }
 
 impl ApplicationGuard {
@@ -102,26 +109,6 @@ impl ApplicationGuard {
                 self.risks
                     .push(format!("{name} refers to {target}, which belongs to {other}. {COPY_ADVICE}"));
             }
-        }
-    }
-
-    /// Detects the loss of a gateway, a hostname or a class that the deployed version has.
-    fn check_losses(&mut self, name: &str, spec: &WorkloadSpec) {
-        let Some(old) = self.deployed.get(name) else { return };
-        if old.is_gateway() {
-            if !spec.is_gateway() {
-                self.risks.push(format!(
-                    "{name} would no longer be a gateway. Once it has state, it cannot be rolled back to one."
-                ));
-            }
-            let removed = old.hosts.difference(&spec.hosts);
-            self.risks.extend(removed.map(|host| format!("{name} would stop serving {host}.")));
-        }
-        for lost in lost_classes(old, spec) {
-            self.risks.push(format!(
-                "{name} would lose the class {lost}, whose objects are stored under that name. To rename a \
-                 class, keep its name in the Wrangler file and write `export {{ NewName as {lost} }}`."
-            ));
         }
     }
 

@@ -3,29 +3,24 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, ensure};
-use clap::Args;
-use shardloom_api::Code;
+use clap::{Args, ValueEnum};
 use shardloom_api::components::UploadQuery;
-use shardloom_api::manifest::Manifest;
-use shardloom_api::workloads::{Deploy as Deployed, SHOW};
-use shardloom_host::DeclaredSettings;
-use shardloom_protocol::admission::AuthMode;
+use shardloom_api::manifest::{InheritedField, Manifest};
+use shardloom_api::workloads::Deploy as Deployed;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::canary::CanaryShare;
 
 use super::application::{BuiltWorkload, describe_interruption};
 use super::application_guard::{COPY_ADVICE, guard_application};
-use super::gateway_links::GatewayLinks;
 use super::{differences, label_notice};
 use crate::client::Client;
-use crate::client_error::ClientError;
 use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component, wrangler};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
+use crate::output;
 use crate::project::{Project, ProjectKind};
 use crate::prompt::PromptMode;
 use crate::upload::upload;
-use crate::{access_changes, output};
 
 const NOT_DEPLOYED: &str = "nothing was deployed";
 
@@ -34,12 +29,12 @@ const NOT_DEPLOYED: &str = "nothing was deployed";
 /// All nodes switch to the new version together. When you deploy a project, flags override the values in its
 /// `shardloom.toml`. Lists and tables in that file are extended instead of replaced.
 ///
-/// Only the shard function and `--history` are inherited from the previous version. Any other setting that
-/// you omit returns to its default. Differences from the previous version are printed to standard error, or
-/// included in the `--json` output.
+/// The workload keeps its access rules (`--callers`, `--key-limit`, `--host-only` and `--require-label`), its scope,
+/// its shard function and `--history` unless you set them. Any other setting that you omit returns to its default.
+/// Differences from the previous version are printed to standard error, or included in the `--json` output.
 ///
 /// If the project is a gateway, the projects in its `workloads` are deployed first, one at a time. Flags
-/// apply only to the gateway.
+/// apply only to the gateway, except `--clear`.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom deploy greeter
@@ -84,17 +79,37 @@ pub struct Deploy {
     ///
     /// The requirement affects all workloads, because all workloads use the same shards. The command says how
     /// many shards will move, and asks for confirmation in a terminal. Nodes without the label can still hold
-    /// replicas. Deploying again without this flag removes the requirement.
+    /// replicas.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value, conflicts_with = "canary")]
     require_label: Vec<(String, String)>,
+    /// Remove all rules of this kind that earlier deploys have set. Can be repeated.
+    #[arg(long, value_name = "RULE")]
+    clear: Vec<RuleKind>,
     /// Deploy even if the component has imports that the runtime does not provide. A call fails only if it
     /// uses a missing import.
     #[arg(long)]
     allow_missing_imports: bool,
-    /// Do not ask for confirmation before the deploy weakens access, may break a gateway's application,
+    /// Do not ask for confirmation before the deploy deletes history, may break a gateway's application,
     /// or moves shards for `--require-label`.
     #[arg(long, short)]
     yes: bool,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum RuleKind {
+    KeyLimit,
+    HostOnly,
+    RequireLabel,
+}
+
+impl RuleKind {
+    fn field(self) -> InheritedField {
+        match self {
+            RuleKind::KeyLimit => InheritedField::KeyLimits,
+            RuleKind::HostOnly => InheritedField::HostOnly,
+            RuleKind::RequireLabel => InheritedField::RequireLabels,
+        }
+    }
 }
 
 impl Deploy {
@@ -105,6 +120,7 @@ impl Deploy {
         let base = Manifest {
             require_labels: self.require_label.into_iter().collect(),
             canary: self.canary,
+            stated_defaults: self.clear.into_iter().map(RuleKind::field).collect(),
             ..Manifest::default()
         };
         for workload in &workloads {
@@ -117,14 +133,13 @@ impl Deploy {
                 );
             }
         }
-        guard_application(&client, &workloads, self.yes)?;
+        let force = guard_application(&client, &workloads, self.yes)?;
         for workload in &workloads {
             label_notice::announce(&client, &workload.name, &base.require_labels, mode)?;
-            guard_access(&client, workload, mode)?;
         }
         let mut done = Vec::new();
         for workload in &workloads {
-            let response = workload.deploy(&client, base.clone()).inspect_err(|_| {
+            let response = workload.deploy(&client, base.clone(), force).inspect_err(|_| {
                 if workloads.len() > 1 {
                     output::print_stderr(describe_interruption(&done, &workloads[done.len()..]));
                 }
@@ -200,46 +215,6 @@ impl Deploy {
         );
         Ok(workloads)
     }
-}
-
-/// Guards against a deploy that shortens history, or removes access restrictions because a flag was
-/// forgotten.
-fn guard_access(client: &Client, workload: &BuiltWorkload, mode: PromptMode) -> anyhow::Result<()> {
-    let BuiltWorkload { name, component, options, .. } = workload;
-    let mut spec = workload.spec()?;
-    // The upload reports a file that cannot be read. Reading a pipe here would leave it empty.
-    let is_pipe = component.exists() && !component.is_file();
-    let content = if is_pipe { Ok(Vec::new()) } else { std::fs::read(component) };
-    let Ok(component) = content else { return Ok(()) };
-    let current = match client.read_resource(&SHOW, name) {
-        Err(ClientError::Rejected { problem, .. })
-            if problem.is(Code::UnknownWorkload) || problem.is(Code::Forbidden) =>
-        {
-            return Ok(());
-        }
-        details => details?.value.workload.spec,
-    };
-    if options.callers.is_none() && current.callers != AuthMode::Open {
-        let gateways = GatewayLinks::read(client, name).gateways.join(", ");
-        ensure!(
-            gateways.is_empty(),
-            "{NOT_DEPLOYED}: without --callers, anyone could call {name} and bypass the gateway {gateways}. \
-             Deploy its project directory, with `callers` in shardloom.toml. To allow that, pass --callers open"
-        );
-    }
-    // A class declares its internal methods itself. The node reports an invalid declaration.
-    if let Ok(declared) = DeclaredSettings::from_component(&component) {
-        declared.apply(&mut spec);
-    }
-    let mut changes = access_changes::describe("the deploy", name, &current, &spec);
-    if let Some(seconds) = spec.history_seconds.filter(|seconds| Some(*seconds) < current.history_seconds) {
-        let points = match seconds {
-            0 => "all restore points".to_owned(),
-            _ => format!("the restore points older than {seconds} s"),
-        };
-        changes.push(format!("the deploy changes --history of {name}, which deletes {points}"));
-    }
-    if changes.is_empty() { Ok(()) } else { mode.guard(&changes.join("\n")) }
 }
 
 /// Formats the result of a deploy.

@@ -1,5 +1,4 @@
-//! Reports how a deploy differs from the previous version. A deploy inherits only the shard function, so any
-//! other setting that it omits is removed.
+//! Reports how a deploy differs from the previous version.
 
 use std::fmt::Write;
 
@@ -11,6 +10,9 @@ use crate::output;
 /// The setting name of the component itself. It is not reported, because changing it is the purpose of a
 /// deploy.
 const COMPONENT: &str = "component";
+/// The settings that a workload keeps unless a deploy changes them, so that their removal is deliberate.
+const INHERITED: [&str; 7] =
+    ["callers", "history", "host-only", "key-limit", "require-label", "shard-function", "state-scope"];
 
 /// Prints a deploy's notes and changed settings, if any, to standard error, because scripts read standard
 /// output.
@@ -49,14 +51,11 @@ fn format_deploy(deployment: &Deploy) -> Option<String> {
     for difference in &settings {
         let _ = write!(message, "\n  {}", format_difference(difference));
     }
-    // History is inherited, so its removal is deliberate.
-    if settings
-        .iter()
-        .any(|difference| difference.change == SettingChange::Removed && difference.setting != "history")
-    {
+    let is_inherited = |setting: &str| INHERITED.iter().any(|name| setting.starts_with(name));
+    if settings.iter().any(|one| one.change == SettingChange::Removed && !is_inherited(&one.setting)) {
         let _ = write!(
             message,
-            "\nDeploys do not inherit settings. To keep a setting, pass it every time or add it to \
+            "\nDeploys do not inherit these settings. To keep one, pass it every time or add it to \
              shardloom.toml. Run `shardloom rollback {name}` to return to version {against}"
         );
     }
@@ -107,7 +106,7 @@ mod tests {
   key-from changed from path:1 to header:x
   reuse removed
   require-label disk added: nvme
-Deploys do not inherit settings. To keep a setting, pass it every time or add it to shardloom.toml. \
+Deploys do not inherit these settings. To keep one, pass it every time or add it to shardloom.toml. \
 Run `shardloom rollback shop` to return to version 2";
         assert_eq!(format_reply(reply).as_deref(), Some(expected));
     }

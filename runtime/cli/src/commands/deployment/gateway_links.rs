@@ -5,32 +5,19 @@ use shardloom_api::workloads::{LIST, Workload};
 use crate::client::Client;
 use crate::output;
 
-#[derive(Default)]
 pub(crate) struct GatewayLinks {
     pub(crate) is_gateway: bool,
-    /// The gateways that call the workload.
-    pub(super) gateways: Vec<String>,
     /// The workloads that it calls, if it is a gateway.
-    targets: Vec<String>,
+    pub(super) targets: Vec<String>,
 }
 
 impl GatewayLinks {
     /// Reads the links of the workload `name`, as far as the token can list them.
     pub(crate) fn read(client: &Client, name: &str) -> GatewayLinks {
-        GatewayLinks::find(&list_workloads(client), name)
-    }
-
-    pub(super) fn find(deployed: &[Workload], name: &str) -> GatewayLinks {
-        let mut links = GatewayLinks::default();
-        for workload in deployed {
-            if workload.name == name {
-                links.is_gateway = workload.spec.is_gateway();
-                links.targets.extend(workload.spec.invoked_workloads().map(str::to_owned));
-            } else if workload.spec.invoked_workloads().any(|target| target == name) {
-                links.gateways.push(workload.name.clone());
-            }
-        }
-        links
+        let workload = list_workloads(client).into_iter().find(|workload| workload.name == name);
+        let spec = workload.map(|workload| workload.spec).unwrap_or_default();
+        let targets = spec.invoked_workloads().map(str::to_owned).collect();
+        GatewayLinks { is_gateway: spec.is_gateway(), targets }
     }
 
     pub(crate) fn note_unchanged_targets(&self) {

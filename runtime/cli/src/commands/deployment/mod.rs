@@ -2,6 +2,7 @@
 
 mod application;
 mod application_guard;
+mod consent;
 pub(super) mod deploy;
 pub(super) mod differences;
 pub(super) mod gateway_links;

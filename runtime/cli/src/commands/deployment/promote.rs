@@ -1,8 +1,9 @@
 //! `shardloom promote`: rolls out a canary to all shards.
 
 use clap::Args;
-use shardloom_api::workloads::{PROMOTE, VersionChange};
+use shardloom_api::workloads::{PROMOTE, PromoteQuery, VersionChange};
 
+use super::consent::with_consent;
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
 use crate::output;
@@ -14,11 +15,26 @@ use crate::output;
 pub struct Promote {
     /// Workload name.
     name: String,
+    /// Fail unless this is the canary's version.
+    #[arg(long, value_name = "VERSION")]
+    expect: Option<u64>,
+    /// Do not ask for confirmation if the canary lacks a Durable Object class.
+    #[arg(long, short)]
+    yes: bool,
 }
 
 impl Promote {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let response = global.client()?.request(&PROMOTE, &self.name, &(), &(), LONG_TIMEOUT)?;
+        let client = global.client()?;
+        let response = with_consent(self.yes, |force| {
+            client.request(
+                &PROMOTE,
+                &self.name,
+                &PromoteQuery { expect: self.expect, force },
+                &(),
+                LONG_TIMEOUT,
+            )
+        })?;
         let VersionChange { name, version, before, notes, .. } = response.value;
         notes.iter().for_each(output::print_stderr);
         global.output().print(&response.json, || {

@@ -9,6 +9,7 @@ use clap::{Args, Subcommand};
 use shardloom_api::secrets::{CHANGE, LIST, Secret, SecretsChange};
 use shardloom_api::text::decode;
 use shardloom_api::workloads;
+use shardloom_protocol::durable_objects::WORKLOAD_SUFFIX;
 
 use super::gateway_links::GatewayLinks;
 use crate::client::{Client, LONG_TIMEOUT};
@@ -118,7 +119,10 @@ fn note_scope(client: &Client, workload: &str, secret: &str) {
         }
         Some(_) => {}
     }
-    GatewayLinks::find(&deployed, workload).note_unchanged_targets();
+    let mut links = GatewayLinks::read(client, workload);
+    // Durable Objects read their Worker's secrets.
+    links.targets.retain(|target| target.strip_suffix(WORKLOAD_SUFFIX) != Some(workload));
+    links.note_unchanged_targets();
 }
 
 /// Reads the value from the file, a terminal prompt, or standard input.

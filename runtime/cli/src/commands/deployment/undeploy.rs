@@ -6,12 +6,12 @@ use shardloom_api::Code;
 use shardloom_api::workloads::{STATE, State, UNDEPLOY, UndeployQuery};
 use shardloom_api::{messages, secrets, timers};
 
-use super::gateway_links::{GatewayLinks, list_workloads};
+use super::consent::with_consent;
+use super::gateway_links::GatewayLinks;
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
-use crate::commands::durable_objects::has_classes;
 use crate::global::Global;
 use crate::operation_client;
-use crate::prompt::{PromptMode, require_consent};
+use crate::prompt::PromptMode;
 
 /// Maximum number of messages and timers counted for the confirmation prompt, which is one page of each list.
 const LISTED_MAX: usize = 1_000;
@@ -19,8 +19,8 @@ const ALL_STATE: &str = "all of its state";
 
 /// Remove a workload.
 ///
-/// Later calls to the workload fail. Its state is kept for the next deploy with the same name, unless you
-/// pass `--delete-state`. Its versions are discarded, so you cannot roll back to them.
+/// Later calls to the workload fail. Its state and access rules are kept for the next deploy with the same name,
+/// unless you pass `--delete-state`. Its versions are discarded, so you cannot roll back to them.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom undeploy word-count
@@ -31,8 +31,7 @@ pub struct Undeploy {
     /// Permanently delete the workload's state. This also works if the workload is already undeployed.
     #[arg(long)]
     delete_state: bool,
-    /// Do not prompt for confirmation. When not run in a terminal, the command warns and proceeds, unless it
-    /// would delete the state of a gateway's workload.
+    /// Do not prompt for confirmation. A script needs this to undeploy a workload that a gateway calls.
     #[arg(long, short)]
     yes: bool,
 }
@@ -47,23 +46,7 @@ impl Undeploy {
             list => list?.and_then(|list| list.index),
         };
         let mode = PromptMode::detect(self.yes);
-        let deployed = list_workloads(&client);
-        let links = GatewayLinks::find(&deployed, &self.name);
-        let has_durable_objects =
-            deployed.iter().any(|other| other.name == self.name && has_classes(&other.spec));
-        if !links.gateways.is_empty() {
-            let warning = format!(
-                "{} is in use by {}, whose calls to it will fail.",
-                self.name,
-                links.gateways.join(", ")
-            );
-            match self.delete_state {
-                true => self.require_consent_to_delete(&warning)?,
-                false => mode.guard(&warning)?,
-            }
-        } else if self.delete_state && has_durable_objects {
-            self.require_consent_to_delete(&format!("{} holds the Durable Objects of a Worker.", self.name))?;
-        }
+        let links = GatewayLinks::read(&client, &self.name);
         if self.delete_state {
             // A script does not wait for every shard to be counted.
             let state = if mode == PromptMode::Interactive {
@@ -84,8 +67,10 @@ impl Undeploy {
                 self.name
             ))?;
         }
-        let query = UndeployQuery { delete_state: self.delete_state, since };
-        let response = client.request(&UNDEPLOY, &self.name, &query, &(), LONG_TIMEOUT)?;
+        let response = with_consent(self.yes, |force| {
+            let query = UndeployQuery { delete_state: self.delete_state, since, expect: None, force };
+            client.request(&UNDEPLOY, &self.name, &query, &(), LONG_TIMEOUT)
+        })?;
         global.output().print(&response.json, || match response.value.rows_deleted {
             Some(rows) => format!("undeployed {} and deleted {rows} row(s) of state", self.name),
             None if links.is_gateway => format!("undeployed {}", self.name),
@@ -93,10 +78,6 @@ impl Undeploy {
         })?;
         links.note_unchanged_targets();
         Ok(())
-    }
-
-    fn require_consent_to_delete(&self, reason: &str) -> anyhow::Result<()> {
-        require_consent(self.yes, &format!("{reason} Its state and secrets would be permanently deleted."))
     }
 
     /// Describes what would be permanently deleted.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use shardloom_api::Code;
-use shardloom_api::manifest::Manifest;
+use shardloom_api::manifest::{InheritedField, Manifest};
 
 use super::application::BuiltWorkload;
 use super::deploy::format_result;
@@ -129,7 +129,12 @@ impl ProjectWatcher {
             let files = [Some(&*workload.component), workload.shard_function_file()];
             let record = (workload.clone(), files.map(|file| file?.metadata().ok()?.modified().ok()));
             if self.deployed.get(&workload.name) != Some(&record) {
-                let deployment = workload.deploy(client, Manifest::default())?.value;
+                // The files are the whole truth here, so a rule that is deleted from them ends.
+                let stated_defaults = [InheritedField::KeyLimits, InheritedField::HostOnly].into();
+                let consequences = workload.consequences(client)?;
+                let base = Manifest { stated_defaults, ..Manifest::default() };
+                let deployment = workload.deploy(client, base, !consequences.is_empty())?.value;
+                consequences.iter().for_each(output::print_stderr);
                 output::print_stdout(format_result(&deployment) + &workload.format_urls(client));
                 differences::print(&deployment);
                 self.deployed.insert(workload.name.clone(), record);

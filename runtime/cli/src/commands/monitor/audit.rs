@@ -7,6 +7,9 @@ use crate::client::SHORT_TIMEOUT;
 use crate::global::Global;
 use crate::table::{Align, Table};
 
+/// About two screens of entries.
+const TAIL_DEFAULT: usize = 100;
+
 /// Show the audit log.
 ///
 /// Each entry records a change to the cluster and the operator or node that made it. Operators are identified
@@ -17,16 +20,17 @@ use crate::table::{Align, Table};
   shardloom audit --since 1200 --tail 1000 --json")]
 pub struct Audit {
     /// Show only entries after this Raft log index.
-    #[arg(long, value_name = "INDEX", default_value_t = 0)]
-    since: u64,
-    /// Number of most recent entries to show.
-    #[arg(long, value_name = "ENTRIES", default_value_t = 100)]
-    tail: u32,
+    #[arg(long, value_name = "INDEX")]
+    since: Option<u64>,
+    /// Number of most recent entries to show. Defaults to 100, or to all with `--since`.
+    #[arg(long, value_name = "ENTRIES")]
+    tail: Option<usize>,
 }
 
 impl Audit {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let query = AuditQuery { since: self.since, tail: Some(self.tail as usize) };
+        let tail = self.tail.or(self.since.is_none().then_some(TAIL_DEFAULT));
+        let query = AuditQuery { since: self.since.unwrap_or(0), tail };
         let audit = global.client()?.request(&AUDIT, "", &query, &(), SHORT_TIMEOUT)?;
         global.output().print(&audit.json, || {
             let mut table = Table::new(&[

@@ -9,10 +9,10 @@ use clap::builder::PossibleValuesParser;
 use serde_json::Value;
 use shardloom_api::entry_time::Entry;
 use shardloom_api::events::{EVENTS, EventQuery, GAP};
+use shardloom_api::nodes::ADDRESSES;
 use shardloom_api::text::escape_line;
 use shardloom_control::Event;
 
-use super::logs::node_urls;
 use crate::client::{Client, ClientError, SHORT_TIMEOUT, StreamTimeouts};
 use crate::global::Global;
 use crate::output;
@@ -80,7 +80,7 @@ impl Events {
         let mut servers = client.servers().to_vec();
         if self.follow {
             // Add the other nodes, to fail over to if the current one goes down.
-            servers.extend(node_urls(&client)?.into_keys());
+            servers.extend(node_urls(&client)?);
         }
         let filter = EventFilter { types: self.types, about: self.about };
         let (out, partial_line, last_event_index) = (io::stdout().lock(), Vec::new(), self.since);
@@ -115,6 +115,15 @@ fn unwrap_write_error(error: ClientError) -> anyhow::Error {
     }
 }
 
+/// Returns the URLs of all nodes, with the scheme of the first server.
+fn node_urls(client: &Client) -> anyhow::Result<Vec<String>> {
+    let addresses = client.read(&ADDRESSES)?.value;
+    let tls = client.servers().first().is_some_and(|server| server.starts_with("https:"));
+    let scheme = if tls { "https" } else { "http" };
+    let http_addresses = addresses.into_iter().filter(|address| address.name == "http");
+    Ok(http_addresses.map(|endpoint| format!("{scheme}://{}", endpoint.address)).collect())
+}
+
 /// Streams events from the first node that responds, resuming after the last event seen.
 fn stream_events(
     client: &Client,
@@ -131,6 +140,9 @@ fn stream_events(
             Err(ClientError::Unreachable { failure_details: reason, hint: server_hint }) => {
                 failed_attempts.push(reason);
                 hint = server_hint;
+            }
+            Err(ClientError::Rejected { problem, .. }) if problem.is(shardloom_api::Code::WrongCluster) => {
+                failed_attempts.push(format!("{server}: {}", problem.detail));
             }
             other => return other,
         }

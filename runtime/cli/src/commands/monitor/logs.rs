@@ -1,25 +1,26 @@
 //! `shardloom logs`: shows guest logs from all nodes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::io::{self, Write};
 use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::{anyhow, ensure};
 use clap::Args;
 use shardloom_api::calendar::format_utc;
 use shardloom_api::logs::{Failure, LOGS, LogLevel, LogLine, LogNews, LogQuery};
-use shardloom_api::nodes::ADDRESSES;
 use shardloom_api::text::escape_line;
 
-use crate::client::{Client, ClientError, SHORT_TIMEOUT, StreamTimeouts};
+use crate::client::SHORT_TIMEOUT;
 use crate::global::Global;
 use crate::terminal::{LineStyle, colorize};
 use crate::{node_selector, output};
 
-/// The capacity of the channel from the node readers to the terminal.
+/// The capacity of the channel from the reader thread to the terminal.
 const LINES_MAX: usize = 1_024;
+/// A cluster may log nothing for a long time.
+const FOLLOW_IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// How long to buffer lines when following, so that earlier lines from other nodes can be sorted first.
 const REORDER_WINDOW: Duration = Duration::from_millis(200);
 /// The number of guest lines remembered so that a failure does not repeat them. Enough for a few exceptions.
@@ -27,7 +28,8 @@ const RECENT_MAX: usize = 128;
 
 /// Show workload logs from all nodes.
 ///
-/// Logs include the lines that handlers log or print. They also report failed calls, messages and timers.
+/// Logs include the lines that handlers log or print. They also report failed calls, messages and timers. If a
+/// node does not respond, the command prints the lines of the others, and fails.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom logs
@@ -72,15 +74,10 @@ fn line_style(line: &str) -> LineStyle {
     }
 }
 
-/// A message from a node's reader thread.
-enum ReaderMessage {
-    Line(String),
-    Failed(String),
-}
-
 impl Logs {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
+        // One node collects the lines, because the others may have no HTTP address that this machine can reach.
         let query = LogQuery {
             workload: self.workload.clone(),
             shard: self.shard,
@@ -88,91 +85,73 @@ impl Logs {
             containing: self.containing.clone(),
             tail: Some(self.tail as usize),
             follow: self.follow,
-            everywhere: false,
+            everywhere: true,
         };
-        let path = LOGS.target("", &query);
-        let deadline = (!self.follow).then_some(SHORT_TIMEOUT);
-        let mut nodes = node_urls(&client)?;
-        if let Some(node) = &self.node {
-            let id = node_selector::resolve(&client, node)?;
-            nodes.retain(|_, node_id| *node_id == id);
-        }
-        let json = global.output().is_json();
-        let mut out = io::stdout().lock();
-        let (mut failed_count, node_count, mut recent) = (0, nodes.len(), RecentLines::default());
-        thread::scope(|scope| -> anyhow::Result<()> {
+        let only_node = self.node.as_ref().map(|node| node_selector::resolve(&client, node)).transpose()?;
+        let idle_timeout = if self.follow { FOLLOW_IDLE_TIMEOUT } else { SHORT_TIMEOUT };
+        let missing_count = thread::scope(|scope| -> anyhow::Result<usize> {
             let (sender, incoming) = mpsc::sync_channel(LINES_MAX);
-            for (node, id) in &nodes {
-                let (sender, client, path) = (sender.clone(), &client, &path);
-                scope.spawn(move || {
-                    let mut lines = LineSplitter { sender: &sender, partial_line: Vec::new() };
-                    if let Err(error) =
-                        client.follow(node, path, StreamTimeouts { total: deadline, idle: None }, &mut lines)
-                    {
-                        let _ = sender.send(ReaderMessage::Failed(format_missing(id, node, error)));
+            let reader = scope.spawn(move || {
+                let mut lines = LineSplitter { sender, partial_line: Vec::new() };
+                client.download(&LOGS.target("", &query), idle_timeout, &mut lines)
+            });
+            let missing_count = self.print_lines(global, &incoming, only_node.as_deref());
+            // This stops the reader if the output was closed.
+            drop(incoming);
+            let missing_count = missing_count?;
+            reader.join().map_err(|_| anyhow!("cannot read the logs"))??;
+            Ok(missing_count)
+        })?;
+        ensure!(!self.follow, "the node has closed the log stream; run the command again");
+        ensure!(
+            missing_count == 0,
+            "the logs of {missing_count} node(s) are missing; to read one node, pass --node"
+        );
+        Ok(())
+    }
+
+    /// Returns the number of nodes whose lines are missing.
+    fn print_lines(
+        &self,
+        global: &Global,
+        incoming: &mpsc::Receiver<String>,
+        only_node: Option<&str>,
+    ) -> io::Result<usize> {
+        let is_excluded = |node: &str| only_node.is_some_and(|only_node| only_node != node);
+        let (mut out, mut missing_count, mut recent) = (io::stdout().lock(), 0, RecentLines::default());
+        while let Some(batch) = next_batch(incoming, self.follow.then_some(REORDER_WINDOW)) {
+            for line in batch {
+                match serde_json::from_str(&line) {
+                    Ok(LogNews::Line(line)) if is_excluded(&line.node) => {}
+                    Ok(LogNews::Missed { node, .. } | LogNews::Missing { node, .. })
+                        if is_excluded(&node) => {}
+                    Ok(LogNews::Missing { node, missing }) => {
+                        missing_count += 1;
+                        let reason = escape_line(&missing);
+                        output::print_stderr(format!(
+                            "shardloom: the logs of node {node} are missing: {reason}"
+                        ));
                     }
-                });
-            }
-            drop(sender);
-            while let Some(batch) = next_batch(&incoming, self.follow.then_some(REORDER_WINDOW)) {
-                for incoming in batch {
-                    match incoming {
-                        ReaderMessage::Line(line) if json => writeln!(out, "{line}")?,
-                        ReaderMessage::Line(line) => {
-                            writeln!(out, "{}", colorize(&format_line(&line, &mut recent), line_style))?
-                        }
-                        ReaderMessage::Failed(message) => {
-                            failed_count += 1;
-                            output::print_stderr(format!("shardloom: {message}"));
-                        }
-                    }
+                    _ if global.output().is_json() => writeln!(out, "{line}")?,
+                    _ => writeln!(out, "{}", colorize(&format_line(&line, &mut recent), line_style))?,
                 }
             }
-            Ok(())
-        })?;
-        if failed_count == node_count {
-            bail!("cannot fetch logs from any node");
         }
-        Ok(())
+        Ok(missing_count)
     }
 }
 
-/// Receives the next batch of messages, sorted by time: those that arrive within `window`, or all of them if
-/// it is `None`. Returns `None` when the channel is closed.
-fn next_batch(
-    incoming: &mpsc::Receiver<ReaderMessage>,
-    window: Option<Duration>,
-) -> Option<Vec<ReaderMessage>> {
+/// Receives the next batch of lines, sorted by time: those that arrive within `window`, or all of them if it is
+/// `None`. Returns `None` when the channel is closed.
+fn next_batch(incoming: &mpsc::Receiver<String>, window: Option<Duration>) -> Option<Vec<String>> {
     let mut batch = vec![incoming.recv().ok()?];
     let end = window.map(|window| Instant::now() + window);
     batch.extend(std::iter::from_fn(|| match end {
         Some(end) => incoming.recv_timeout(end.checked_duration_since(Instant::now())?).ok(),
         None => incoming.recv().ok(),
     }));
-    batch.sort_by_cached_key(|incoming| match incoming {
-        ReaderMessage::Line(line) => serde_json::from_str(line).map_or(0, |line: LogLine| line.at_ms),
-        ReaderMessage::Failed(_) => 0,
-    });
+    batch.sort_by_cached_key(|line| serde_json::from_str(line).map_or(0, |line: LogLine| line.at_ms));
     Some(batch)
-}
-
-/// Formats a warning that a node's logs are missing.
-fn format_missing(id: &str, node: &str, error: ClientError) -> String {
-    let reason = match error {
-        // `failure_details` already starts with the server.
-        ClientError::Unreachable { failure_details, .. } => format!("is unreachable ({failure_details})"),
-        error => format!("({node}) stopped sending logs: {error}"),
-    };
-    format!("node {id} {reason}; some or all of its logs are missing from the output")
-}
-
-/// Maps each node's URL to its ID. The URLs use the same scheme as the first server.
-pub(crate) fn node_urls(client: &Client) -> anyhow::Result<BTreeMap<String, String>> {
-    let addresses = client.read(&ADDRESSES)?.value;
-    let tls = client.servers().first().is_some_and(|server| server.starts_with("https:"));
-    let scheme = if tls { "https" } else { "http" };
-    let http_addresses = addresses.into_iter().filter(|address| address.name == "http");
-    Ok(http_addresses.map(|endpoint| (format!("{scheme}://{}", endpoint.address), endpoint.node)).collect())
 }
 
 /// The guest lines printed since their shard's last failure.
@@ -206,10 +185,7 @@ fn format_line(line: &str, recent: &mut RecentLines) -> String {
         Ok(LogNews::Missed { node, missed }) => {
             return format!("({missed} lines from node {node} were skipped: the log rate is too high)");
         }
-        Ok(LogNews::Missing { node, missing }) => {
-            return format!("(logs from node {node} are missing: {missing})");
-        }
-        Err(_) => return line.to_owned(),
+        Ok(LogNews::Missing { .. }) | Err(_) => return line.to_owned(),
     };
     let dropped_suffix = match line.dropped {
         0 => String::new(),
@@ -250,21 +226,19 @@ fn indent_continuation_lines(text: &str) -> String {
 }
 
 /// Splits a stream into lines.
-struct LineSplitter<'a> {
-    sender: &'a mpsc::SyncSender<ReaderMessage>,
+struct LineSplitter {
+    sender: mpsc::SyncSender<String>,
     partial_line: Vec<u8>,
 }
 
-impl Write for LineSplitter<'_> {
+impl Write for LineSplitter {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         for part in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.partial_line.extend_from_slice(part);
             if self.partial_line.last() == Some(&b'\n') {
                 let line = String::from_utf8_lossy(&self.partial_line).trim_end().to_owned();
                 self.partial_line.clear();
-                self.sender
-                    .send(ReaderMessage::Line(line))
-                    .map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
+                self.sender.send(line).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
             }
         }
         Ok(bytes.len())
@@ -316,17 +290,12 @@ mod tests {
     #[test]
     fn splits_lines_across_writes() {
         let (sender, incoming) = mpsc::sync_channel(LINES_MAX);
-        let mut lines = LineSplitter { sender: &sender, partial_line: Vec::new() };
+        let mut lines = LineSplitter { sender, partial_line: Vec::new() };
         for part in ["a", "b\nc", "\n\nd"] {
             lines.write_all(part.as_bytes()).unwrap();
         }
-        drop(sender);
-        let received_lines: Vec<String> = incoming
-            .iter()
-            .map(|incoming| match incoming {
-                ReaderMessage::Line(line) | ReaderMessage::Failed(line) => line,
-            })
-            .collect();
+        drop(lines);
+        let received_lines: Vec<String> = incoming.iter().collect();
         assert_eq!(received_lines, ["ab", "c", ""]);
     }
 }

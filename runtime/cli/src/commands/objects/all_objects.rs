@@ -4,6 +4,7 @@ use clap::builder::RangedU64ValueParser;
 use shardloom_api::objects::{LIST, ObjectListQuery, Objects};
 use shardloom_backup::parallel::map_concurrently;
 
+use super::listing::PAGE_ITEMS_MAX;
 use crate::agents::CONCURRENT_REQUESTS_MAX;
 use crate::client::{Client, LONG_TIMEOUT};
 use crate::progress;
@@ -12,8 +13,6 @@ use crate::staged_object::may_succeed_later;
 
 /// Hides the round trips, and leaves most of a small cluster to its clients.
 pub(super) const CONCURRENCY_DEFAULT: usize = 4;
-/// The largest page that a node returns.
-const PAGE_KEYS: usize = 1_000;
 
 #[derive(Debug, thiserror::Error)]
 #[error("{0} shard(s) are unavailable; see `shardloom status`")]
@@ -25,7 +24,7 @@ pub(super) fn concurrency_parser() -> RangedU64ValueParser<usize> {
 
 /// Returns all pages of a list. Waits for shards that are moving, and fails rather than omit one.
 pub(super) fn list(client: &Client, workload: &str, query: ObjectListQuery) -> anyhow::Result<Objects> {
-    let mut query = ObjectListQuery { limit: Some(PAGE_KEYS), ..query };
+    let mut query = ObjectListQuery { limit: Some(PAGE_ITEMS_MAX), ..query };
     let mut all = Objects::default();
     // A wrong address fails at once.
     let mut first = Some(client.request(&LIST, workload, &query, &(), LONG_TIMEOUT)?);

@@ -1,6 +1,6 @@
 //! `shardloom erase`: deletes one object.
 
-use anyhow::bail;
+use anyhow::{bail, ensure};
 use clap::Args;
 use shardloom_api::objects::{self, ERASE};
 
@@ -15,6 +15,8 @@ use crate::prompt::PromptMode;
 /// concurrently with a call to the object. Messages that the object has already sent are still delivered, and
 /// a later call creates a new object.
 ///
+/// The command fails if the key has no data, because the key may be mistyped.
+///
 /// Existing backups are not changed. The deleted bytes leave the nodes' files within 24 hours.
 #[derive(Args)]
 #[command(after_help = "Example:
@@ -24,6 +26,9 @@ pub struct Erase {
     workload: String,
     /// Object key.
     key: String,
+    /// Succeed even if the key has no data.
+    #[arg(long)]
+    if_exists: bool,
     /// Do not prompt for confirmation. When not run in a terminal, the command warns and proceeds.
     #[arg(long, short)]
     yes: bool,
@@ -31,7 +36,7 @@ pub struct Erase {
 
 impl Erase {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let (client, Erase { workload, key, yes }) = (global.client()?, self);
+        let (client, Erase { workload, key, if_exists, yes }) = (global.client()?, self);
         // An invalid key is still erased, because `send` can leave messages under any key.
         let invalid_key = InvalidKey::detect(&client, &workload, &key);
         PromptMode::detect(yes).guard(&match &invalid_key {
@@ -49,11 +54,14 @@ impl Erase {
                 false => "nothing was changed",
             }));
         }
+        ensure!(
+            response.value.kept_anything || if_exists,
+            "{key:?} has no data in {workload}. Check the key with `shardloom objects {workload}`, or pass \
+             --if-exists"
+        );
         global.output().print(&response.json, || match response.value.kept_anything {
             true => format!("erased {key} from {workload}"),
-            false => {
-                format!("{key} has no data in {workload}; run `shardloom objects {workload}` to list objects")
-            }
+            false => format!("{key} has no data in {workload}"),
         })
     }
 }

@@ -1,9 +1,14 @@
 //! Paginated lists, shared by `shardloom timers` and `shardloom messages`.
 
+use std::num::NonZeroUsize;
+
 use anyhow::ensure;
 
 use crate::client::ClientError;
 use crate::shell::next_page_hint;
+
+/// The largest page that a node returns.
+pub(super) const PAGE_ITEMS_MAX: usize = 1_000;
 
 /// A timer or a message.
 pub(super) trait ListItem: Sized {
@@ -17,7 +22,7 @@ pub(super) trait ListItem: Sized {
     fn table(items: &[Self]) -> String;
 }
 
-/// One page of timers or messages.
+/// Consecutive timers or messages.
 pub(super) struct Page<T> {
     pub(super) items: Vec<T>,
     pub(super) more: bool,
@@ -43,21 +48,32 @@ impl<T: ListItem> Page<T> {
     }
 }
 
-/// Collects all pages. `fetch_after` receives the last item so far. Fails if any shard is unavailable.
-pub(super) fn list_all<T>(
-    fetch_after: impl Fn(Option<&T>) -> Result<Page<T>, ClientError>,
-) -> anyhow::Result<Vec<T>> {
-    let mut all_items = Vec::new();
+/// Joins pages until they have `limit` items, or all. `fetch` receives the last item so far, and the page size.
+pub(super) fn collect<T>(
+    limit: Option<NonZeroUsize>,
+    fetch: impl Fn(Option<&T>, usize) -> Result<Page<T>, ClientError>,
+) -> Result<Page<T>, ClientError> {
+    let limit = limit.map_or(usize::MAX, NonZeroUsize::get);
+    let (mut items, mut unknown_shards) = (Vec::new(), 0);
     loop {
-        let Page { items, more, unknown_shards, .. } = fetch_after(all_items.last())?;
+        let page = fetch(items.last(), PAGE_ITEMS_MAX.min(limit - items.len()))?;
+        let more = page.more && !page.items.is_empty();
+        items.extend(page.items);
+        unknown_shards = page.unknown_shards.max(unknown_shards);
+        if !more || items.len() >= limit {
+            return Ok(Page { items, more, unknown_shards, is_paused: page.is_paused });
+        }
+    }
+}
+
+impl<T> Page<T> {
+    /// Returns the items for a bulk change. Fails if any shard is unavailable.
+    pub(super) fn into_complete(self) -> anyhow::Result<Vec<T>> {
+        let Page { items, unknown_shards, .. } = self;
         ensure!(
             unknown_shards == 0,
             "{unknown_shards} shard(s) are unavailable, so nothing was changed; try again"
         );
-        let is_last = !more || items.is_empty();
-        all_items.extend(items);
-        if is_last {
-            return Ok(all_items);
-        }
+        Ok(items)
     }
 }

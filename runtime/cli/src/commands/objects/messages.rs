@@ -1,5 +1,7 @@
 //! `shardloom messages`: lists, retries and deletes a workload's unprocessed messages.
 
+use std::num::NonZeroUsize;
+
 use clap::{ArgGroup, Args};
 use serde_json::json;
 use shardloom_api::messages::{
@@ -54,9 +56,9 @@ pub struct Messages {
     /// List dead letters instead of pending messages.
     #[arg(long = "dead-letters", conflicts_with = "change")]
     given_up: bool,
-    /// Maximum number of messages to list, up to 1,000.
-    #[arg(long, value_name = "MESSAGES", default_value_t = 100)]
-    limit: usize,
+    /// Maximum number of messages to list. Defaults to all.
+    #[arg(long, value_name = "MESSAGES")]
+    limit: Option<NonZeroUsize>,
     /// List the next page, starting after this key and message number.
     #[arg(long, num_args = 2, value_names = ["KEY", "NUMBER"], conflicts_with = "change")]
     #[arg(allow_hyphen_values = true)]
@@ -99,19 +101,11 @@ impl Messages {
                 .output()
                 .print(&changed.json, || format!("message {number} for {key} {past_tense}\n"));
         }
-        let mut cursor_parts = self.after.into_iter();
-        let query = MessageListQuery {
-            key: self.key,
-            given_up: self.given_up,
-            after_key: cursor_parts.next(),
-            after_number: cursor_parts.next().map(|number| number.parse()).transpose()?,
-            limit: Some(self.limit),
-        };
         let client = global.client()?;
-        let response = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
+        let page = self.list(&client, self.given_up)?;
         let has_dead_letters = || {
             let query = MessageListQuery {
-                key: query.key.clone(),
+                key: self.key.clone(),
                 given_up: true,
                 limit: Some(1),
                 ..MessageListQuery::default()
@@ -120,14 +114,15 @@ impl Messages {
                 .request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)
                 .is_ok_and(|page| !page.value.messages.is_empty())
         };
-        let unknown_shards = response.value.unknown_shards;
-        global.output().print(&response.json, || {
-            if !self.given_up && unknown_shards == 0 && has_dead_letters() {
+        let Page { items, more, unknown_shards, is_paused } = &page;
+        let json = json!({ "is_paused": is_paused, "messages": items, "more": more, "unknown_shards": unknown_shards });
+        global.output().print(&json, || {
+            if !self.given_up && page.unknown_shards == 0 && has_dead_letters() {
                 output::print_stderr("shardloom: dead letters are not shown; list them with --dead-letters");
             }
-            to_page(response.value).to_text(&self.workload)
+            page.to_text(&self.workload)
         })?;
-        output::ensure_complete(unknown_shards)
+        output::ensure_complete(page.unknown_shards)
     }
 
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
@@ -135,7 +130,7 @@ impl Messages {
             if self.run_all { (Act::Run, "queued for retry") } else { (Act::Drop, "deleted") };
         let (client, workload) = (global.client()?, &self.workload);
         // List all of them first, because a message that is rejected again comes back with a new number.
-        let all_messages = self.list_dead_letters(&client)?;
+        let all_messages = self.list(&client, true)?.into_complete()?;
         if self.drop_all && !all_messages.is_empty() {
             PromptMode::detect(self.yes).guard(&format!(
                 "This permanently deletes {} dead-lettered message(s) for {workload}.",
@@ -155,18 +150,23 @@ impl Messages {
         })
     }
 
-    fn list_dead_letters(&self, client: &Client) -> anyhow::Result<Vec<Message>> {
-        listing::list_all(|last: Option<&Message>| {
-            let (after_key, after_number) = last.map(|last| (last.key.clone(), last.number)).unzip();
+    fn list(&self, client: &Client, given_up: bool) -> anyhow::Result<Page<Message>> {
+        let start = match &self.after[..] {
+            [key, number] => Some((key.clone(), number.parse()?)),
+            _ => None,
+        };
+        Ok(listing::collect(self.limit, |last: Option<&Message>, limit| {
+            let (after_key, after_number) =
+                last.map(|last| (last.key.clone(), last.number)).or(start.clone()).unzip();
             let query = MessageListQuery {
                 key: self.key.clone(),
-                given_up: true,
+                given_up,
                 after_key,
                 after_number,
-                limit: None,
+                limit: Some(limit),
             };
             Ok(to_page(client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value))
-        })
+        })?)
     }
 }
 

@@ -10,6 +10,7 @@ use crate::client::LONG_TIMEOUT;
 use crate::commands::data::restore::past::{PastFlags, undo_hint};
 use crate::commands::durable_objects;
 use crate::global::Global;
+use crate::hints::retarget;
 use crate::shell::{next_page_hint, quote};
 use crate::table::{Align, Table, truncate};
 
@@ -37,7 +38,10 @@ pub struct State {
     workload: String,
     /// Object key.
     key: String,
-    /// List the next page, starting after this row. Use the `next` value of the previous page.
+    /// List only one page of rows, and print the cursor of the next.
+    #[arg(long, conflicts_with_all = ["past", "changes"])]
+    page: bool,
+    /// Start after this cursor of `--page`.
     #[arg(long, value_name = "ROW", conflicts_with = "past")]
     after: Option<String>,
     /// Start at the last row, and list in descending order.
@@ -63,20 +67,29 @@ impl State {
         }
         if self.past.is_set() {
             let rows = self.past_rows(global)?;
-            return global.output().print(&serde_json::to_value(&rows)?, || self.describe(&rows));
+            return global.output().print_data(&serde_json::to_value(&rows)?, || self.describe(&rows));
         }
         let client = global.client()?;
-        let query = RowsQuery {
+        let mut query = RowsQuery {
             key: self.key.clone(),
             after: self.after.clone(),
             reverse: self.reverse,
             summarize_sql: !global.output().is_json(),
         };
-        let response = client.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)?;
-        if response.value.rows.is_empty() && response.value.database.is_none() {
+        let mut all = Rows::default();
+        loop {
+            let page = client.request(&ROWS, &self.workload, &query, &(), LONG_TIMEOUT)?.value;
+            all.rows.extend(page.rows);
+            (all.next, all.database) = (page.next, all.database.or(page.database));
+            if all.next.is_none() || self.page {
+                break;
+            }
+            query.after = all.next.take();
+        }
+        if all.rows.is_empty() && all.database.is_none() {
             durable_objects::check_key(&client, &self.workload, &self.key)?;
         }
-        global.output().print(&response.json, || self.describe(&response.value))
+        global.output().print_data(&serde_json::to_value(&all)?, || self.describe(&all))
     }
 
     fn past_rows(&self, global: &Global) -> anyhow::Result<Rows> {
@@ -123,7 +136,7 @@ impl State {
             let pages = bytes / sql_pages::PAGE_BYTES as u64;
             let command = format!("shardloom sql {} {}", quote(&self.workload), quote(&self.key));
             let summary = format!("SQL database, {bytes} bytes in {pages} page(s); see `{command}`");
-            table.row([sql_pages::BUCKET.to_owned(), String::new(), summary]);
+            table.row([sql_pages::BUCKET.to_owned(), String::new(), retarget(&summary).into_owned()]);
         }
         let flags = if self.reverse { "--reverse --after" } else { "--after" };
         let hint = page.next.as_ref().map(|next| next_page_hint(flags, &[next]));

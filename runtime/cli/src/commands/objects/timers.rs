@@ -1,5 +1,7 @@
 //! `shardloom timers`, `pause` and `resume`: manage a workload's timers.
 
+use std::num::NonZeroUsize;
+
 use anyhow::ensure;
 use clap::{ArgGroup, Args};
 use serde_json::json;
@@ -58,9 +60,9 @@ pub struct Timers {
     /// List only dead-lettered timers. A repeating timer stays in this list until a later run succeeds.
     #[arg(long = "dead-letters", conflicts_with = "change")]
     given_up: bool,
-    /// Maximum number of timers to list, up to 1,000.
-    #[arg(long, value_name = "TIMERS", default_value_t = 100)]
-    limit: usize,
+    /// Maximum number of timers to list. Defaults to all.
+    #[arg(long, value_name = "TIMERS")]
+    limit: Option<NonZeroUsize>,
     /// List the next page, starting after this key and timer name.
     #[arg(long, num_args = 2, value_names = ["KEY", "NAME"], conflicts_with = "change")]
     #[arg(allow_hyphen_values = true)]
@@ -134,31 +136,24 @@ impl Timers {
             }
             return global.output().print(&changed.json, || format!("{past_tense} timer {name} of {key}\n"));
         }
-        let mut cursor_parts = self.after.into_iter();
-        let query = TimerListQuery {
-            key: self.key,
-            given_up: self.given_up,
-            after_key: cursor_parts.next(),
-            after_name: cursor_parts.next(),
-            limit: Some(self.limit),
-        };
         let client = global.client()?;
-        let response = client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?;
-        if let Some(key) = &query.key
-            && response.value.timers.is_empty()
+        let page = self.list(&client, self.given_up)?;
+        if let Some(key) = &self.key
+            && page.items.is_empty()
         {
             durable_objects::check_key(&client, &self.workload, key)?;
         }
-        let unknown_shards = response.value.unknown_shards;
-        global.output().print(&response.json, || to_page(response.value).to_text(&self.workload))?;
-        output::ensure_complete(unknown_shards)
+        let Page { items, more, unknown_shards, is_paused } = &page;
+        let json = json!({ "is_paused": is_paused, "timers": items, "more": more, "unknown_shards": unknown_shards });
+        global.output().print(&json, || page.to_text(&self.workload))?;
+        output::ensure_complete(page.unknown_shards)
     }
 
     fn change_all(&self, global: &Global) -> anyhow::Result<()> {
         let (action, outcome_label) =
             if self.run_all { (Act::Run, "retrying") } else { (Act::Drop, "deleted") };
         let (client, workload) = (global.client()?, &self.workload);
-        let mut all_timers = self.list_dead_letters(&client)?;
+        let mut all_timers = self.list(&client, true)?.into_complete()?;
         if let Some(key) = &self.key
             && all_timers.is_empty()
         {
@@ -182,11 +177,12 @@ impl Timers {
         })
     }
 
-    fn list_dead_letters(&self, client: &Client) -> anyhow::Result<Vec<Timer>> {
-        listing::list_all(|last: Option<&Timer>| {
-            let (after_key, after_name) = last.map(|last| (last.key.clone(), last.name.clone())).unzip();
+    fn list(&self, client: &Client, given_up: bool) -> Result<Page<Timer>, ClientError> {
+        listing::collect(self.limit, |last: Option<&Timer>, limit| {
+            let mut cursor = last.map_or_else(|| self.after.clone(), |last| last.cursor().into()).into_iter();
+            let (after_key, after_name) = (cursor.next(), cursor.next());
             let query =
-                TimerListQuery { key: self.key.clone(), given_up: true, after_key, after_name, limit: None };
+                TimerListQuery { key: self.key.clone(), given_up, after_key, after_name, limit: Some(limit) };
             Ok(to_page(client.request(&LIST, &self.workload, &query, &(), LONG_TIMEOUT)?.value))
         })
     }

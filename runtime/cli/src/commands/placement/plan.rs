@@ -116,7 +116,11 @@ fn format_plan(plan: &Planned) -> String {
     text.push_str(&match (&plan.why_not, plan.moves.is_empty()) {
         (Some(why_not), _) => format!("\npreview only; {why_not}\n"),
         (None, true) => String::new(),
-        (None, false) => format!("\nto apply this plan, run: shardloom rebalance now --plan {}\n", plan.plan),
+        (None, false) => format!(
+            "\nto apply this plan, run: shardloom rebalance now --plan {}{}\n",
+            plan.plan,
+            crate::hints::target_flags()
+        ),
     });
     text
 }

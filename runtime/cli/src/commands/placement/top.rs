@@ -52,7 +52,10 @@ impl Top {
             || global.client().and_then(|client| client.request(&LOAD, "", &query, &(), SHORT_TIMEOUT));
         let Some(seconds) = self.watch else {
             let response = fetch()?;
-            return global.output().print(&response.json, || format_load(&response.value));
+            global.output().print(&response.json, || format_load(&response.value))?;
+            let missing = response.value.missing_nodes.len();
+            anyhow::ensure!(missing == 0, "the figures are incomplete: {missing} node(s) did not report");
+            return Ok(());
         };
         let poll = || match fetch() {
             Ok(response) => PollResult::Success(response.json, format_load(&response.value)),

@@ -4,9 +4,9 @@ use anyhow::ensure;
 use clap::Args;
 use serde_json::{Value, json};
 use shardloom_api::Code;
+use shardloom_api::problem::RejectionReason;
 use shardloom_api::text::escape_line;
 use shardloom_api::workflows::{CHANGE, SHOW, WorkflowChange, WorkflowQuery, WorkflowRun};
-use shardloom_protocol::call::GuestFailure;
 
 use super::RunArgs;
 use super::bulk::{RunChange, RunSelection};
@@ -222,5 +222,5 @@ fn call(
 fn is_denial(error: &anyhow::Error) -> bool {
     let Some(ClientError::Rejected { problem, .. }) = error.downcast_ref() else { return false };
     [Code::Unauthenticated, Code::Forbidden, Code::IssuerUnavailable].into_iter().any(|code| problem.is(code))
-        || GuestFailure::Failed(problem.detail.clone()).is_denial()
+        || problem.reason == Some(RejectionReason::Denied)
 }

@@ -1,5 +1,7 @@
 //! `shardloom workflow list`: lists the runs of a workload.
 
+use std::num::NonZeroUsize;
+
 use clap::Args;
 use shardloom_api::workflows::WorkflowRuns;
 
@@ -27,14 +29,15 @@ pub(super) struct List {
     /// List only runs whose keys sort after this key, in byte order.
     #[arg(long, value_name = "KEY")]
     after: Option<String>,
-    /// Maximum number of runs to list. The command reads runs until it has found this many.
-    #[arg(long, value_name = "RUNS", default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..))]
-    limit: u32,
+    /// Maximum number of runs to list. Defaults to all.
+    #[arg(long, value_name = "RUNS")]
+    limit: Option<NonZeroUsize>,
 }
 
 impl List {
     pub(super) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let list = self.filter.list(&global.client()?, &self.workload, self.after, self.limit as usize)?;
+        let limit = self.limit.map_or(usize::MAX, NonZeroUsize::get);
+        let list = self.filter.list(&global.client()?, &self.workload, self.after, limit)?;
         global.output().print(&serde_json::to_value(&list)?, || format_list(&list))?;
         output::ensure_complete(list.unknown_shards)
     }

@@ -149,6 +149,9 @@ fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
             "{context}"
         );
         let last_erasure = after.state.erasures.last(NAME);
+        if before.state.level() >= level::STAGED_RESTORES {
+            check_rows_survive(&before.state, &after.state, &command, &context);
+        }
         assert!(
             backups.iter().all(|backup| backup.id > last_erasure && running_restore.is_none()),
             "a backup: {context}"
@@ -168,9 +171,29 @@ fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
     tried
 }
 
+/// Only a deletion or the end of a restore takes a workload's rows away, and an abort puts it back in service.
+fn check_rows_survive(before: &ControlState, after: &ControlState, command: &ControlCommand, context: &str) {
+    let is_end =
+        matches!(command, ControlCommand::Restore(step) if matches!(**step, RestoreChange::End { .. }));
+    let is_deletion = matches!(command, ControlCommand::DeleteState(_));
+    let (old, new) = (before.erasures.namespace(NAME), after.erasures.namespace(NAME));
+    assert!(old == new || is_end || is_deletion, "lost rows: {context}");
+    assert!(!after.restores.is_discarded(&after.erasures, &new), "live rows are discarded: {context}");
+    let target = before.restores.switch(before.erasures.clone());
+    let staged = target.namespace(NAME);
+    if staged != old {
+        let is_discarded = after.restores.is_discarded(&after.erasures, &staged);
+        let is_running = after.restores.staged().is_some();
+        assert_eq!(is_discarded, !is_running && staged != new, "staged rows: {context}");
+        let was_serving =
+            before.workloads.contains_key(NAME) || before.admin_operations.converting().next().is_some();
+        assert!(!is_discarded || after.workloads.contains_key(NAME) == was_serving, "an abort: {context}");
+    }
+}
+
 #[test]
 fn invariants_hold_on_all_short_sequences() {
-    for level in [legacy::OPERATIONS, legacy::LATE_BACKUP_RENEWALS] {
+    for level in [legacy::OPERATIONS, legacy::LATE_BACKUP_RENEWALS, level::LEVEL] {
         let log = OperationLog::new(level);
         assert!(explore(&log, log.index + 1, 5) > 5_000);
     }

@@ -147,7 +147,7 @@ impl Gateways {
                 workload: Arc::from(name.as_str()),
                 version: workload.version,
             },
-            config: Arc::new(self.guests.secrets().overlay(spec.config.clone(), name, secrets)),
+            config: Arc::new(self.guests.secrets().overlay(spec.config.clone(), name, secrets)?),
             log: SharedLog::new(self.guests.lines().sink(name, None), &guests::limits(&spec.limits)),
             outgoing: GrantedHosts::from_grants(name, spec, &self.cluster, self.guests.outgoing()),
             clock: router.time.guest_clock(),

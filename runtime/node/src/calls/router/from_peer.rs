@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use shardloom_control::level::FormatLevel;
 use shardloom_protocol::call::{Call, CallReply};
 use shardloom_protocol::credentials::Credentials;
 use shardloom_sharding::route::HopState;
@@ -12,11 +13,14 @@ use super::forward::{limit_reply_size, replies_are_large};
 use super::{CATCH_UP_TIMEOUT, CallRouter, RouteAction, RouteStep, dispatch};
 use crate::access::Identity;
 use crate::calls::lookup::lookup_workload;
-use crate::calls::outcome::to_wire;
+use crate::calls::outcome::{CallResponse, to_wire};
 use crate::calls::request::Attempt;
 use crate::calls::request::{CallKind, CallRequest, StreamedBodies};
 use crate::problem::{Code, Problem};
 use crate::view::View;
+
+/// The format level at which peers can decode the reason for a class's rejection.
+const REJECTION_REASONS: FormatLevel = FormatLevel(12);
 
 impl CallRouter {
     /// Handles a call that a peer has forwarded: runs it, or replies that the shard is not here. It never
@@ -98,7 +102,14 @@ impl CallRouter {
         let step =
             dispatch(self.slots(&view), call.shard, permit, &workload, &call_request, attempt, limit).await;
         match step {
-            RouteStep::Done(result) => limit_reply_size(to_wire(result), &call_request.request, large),
+            RouteStep::Done(mut result) => {
+                if view.format_level < REJECTION_REASONS
+                    && let Ok(CallResponse { result: Err(failure), .. }) = &mut result
+                {
+                    *failure = failure.clone().without_reason();
+                }
+                limit_reply_size(to_wire(result), &call_request.request, large)
+            }
             RouteStep::RetryAborted => CallReply::Aborted,
             RouteStep::Retry | RouteStep::RetryLater => moved_reply,
             RouteStep::RetryInDoubt => CallReply::InDoubt { epoch: view.map.epoch(call.shard) },

@@ -57,7 +57,7 @@ use super::slots::{ShardSlots, TaskStart};
 use super::start_guard::StartGuard;
 use super::state_handles::StateHandle;
 use super::task::instances::InstancePool;
-use super::task::residents::Residents;
+use super::task::residents::{Residents, flush_call};
 use super::task::{QueuedCall, TaskContext, state_deleted_problem};
 use crate::admission::KeyLimiter;
 use crate::cluster::ClusterClient;
@@ -279,7 +279,7 @@ impl CallRouter {
             let workload = lookup_workload(&view, name)?;
             check_not_gateway(&workload)?;
             if route_state.is_deleted(&view, &workload) {
-                return Err(state_deleted_problem(&workload.name));
+                return Err(state_deleted_problem(&view, &workload.name));
             }
             let current_key_from = workload.spec.http.as_ref().map(|http| &http.key_from);
             if key_from.zip(current_key_from).is_some_and(|(used, current)| used.part() != current.part()) {
@@ -455,7 +455,13 @@ impl CallRouter {
             };
             let tasks_max = to_usize(self.limits.instances_max);
             let queue_max = to_usize(self.limits.shard_queue_calls_max);
-            ShardSlots::new(Arc::new(context), tasks_max, queue_max, self.tasks.clone())
+            ShardSlots::new(
+                Arc::new(context),
+                Arc::clone(&self.ids),
+                tasks_max,
+                queue_max,
+                self.tasks.clone(),
+            )
         })
     }
 
@@ -553,6 +559,10 @@ async fn dispatch(
     let mut start_deadline = call.deadline - CANCEL_MARGIN.min((call.deadline - now) / 10);
     if let Some(limit) = limit {
         start_deadline = start_deadline.min(now + limit.deadline.time.since(clock::now()));
+    }
+    if flush_call::precedes(&call.kind) {
+        // As an interrupt like the edit, so that no call between the two leaves new timeouts.
+        slots.queue_flush(shard, workload, &call.request.key, true);
     }
     let (reply, mut outcome) = oneshot::channel();
     let cancel_handle = Arc::new(CancelHandle::new(call.clone()));

@@ -13,6 +13,7 @@ use tokio::time::sleep;
 use super::call::CallContext;
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
+use super::residents::flush_call::is_flush;
 use crate::calls::outcome::CallOutcome;
 
 /// The time that a call which could still commit gets to finish. Only a waiting call needs longer.
@@ -58,7 +59,7 @@ impl CallContext<'_> {
         let _tracked = self.call.query.is_none().then(track);
         let is_superseded = async {
             tokio::select! {
-                () = interrupts.wait(), if !self.call.is_interrupt => {}
+                () = interrupts.wait(), if !self.call.is_interrupt && !is_flush(&self.input.kind) => {}
                 () = cluster.wait_for(|view| !view.workloads.contains_key(&self.workload.name)) => {}
             }
             sleep(GRACE).await;

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::TaskContext;
 use super::query_lock::QueryGuard;
-use super::residents::Residency;
+use super::residents::{Activation, Residency};
 use crate::access::AuthorizedRun;
 use crate::calls::cancel_handle::CancelHandle;
 use crate::calls::outcome::CallOutcome;
@@ -103,7 +103,7 @@ impl CallContext<'_> {
     }
 
     pub(super) fn residency(&self) -> Residency<StateHandle> {
-        Residency::new(self.handle, self.workload.activation)
+        Residency::new(self.handle, Activation::of(self.workload))
     }
 
     pub(super) fn epoch(&self) -> Epoch {

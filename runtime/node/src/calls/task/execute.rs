@@ -18,12 +18,13 @@ use super::call::{AuthorizedCall, CallContext};
 use super::gate::LogEffect;
 use super::query::read_only_message;
 use super::reply::{CallCompletion, empty_reply, state_deleted_problem};
+use super::residents::flush_call::is_flush;
 use super::timer::FROM_HEADER;
 use super::warm_instance::{GuestRun, to_host_request};
 use super::write::CallChanges;
 use super::{ShardTask, earlier_attempts, erasure, expiry, staged_restore};
 use crate::access::token_secret::contains_token;
-use crate::access::{AuthorizedRun, RunRequest, check_access};
+use crate::access::{AuthorizedRun, RunRequest, Trigger, check_access};
 use crate::admission::check_rate_limits;
 use crate::calls::outcome::{self, CallOutcome};
 use crate::calls::request::{Attempt, CallKind};
@@ -31,6 +32,9 @@ use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 use crate::view::View;
 
+/// The header with which the receiving node marks a request that is part of a call that the rate limits have
+/// already counted.
+pub(crate) const COUNTED_HEADER: &str = "shardloom-counted";
 const AUTHORIZATION: &str = "authorization";
 /// An admin's call looks like a message from an internal workload, for which every SDK skips `authorize`.
 const ADMIN_SENDER: &str = "message .admin admin";
@@ -39,11 +43,8 @@ impl ShardTask {
     /// Executes one call. `cluster` is the view from when the call started.
     pub(super) async fn execute(&mut self, cx: &CallContext<'_>, cluster: &View) -> CallCompletion {
         let input = cx.input;
-        let run = RunRequest::new(
-            Arc::clone(cx.workload),
-            input.kind.trigger(&input.request),
-            input.request.target(),
-        );
+        let trigger = input.kind.trigger(&input.request);
+        let run = RunRequest::new(Arc::clone(cx.workload), trigger, input.request.target());
         let authorization = check_access(&input.identity, run.with_grants(cluster), &cluster.access);
         let request = match &authorization {
             Ok(run) => with_caller_headers(&input.request, run, &cluster.access),
@@ -66,12 +67,22 @@ impl ShardTask {
             Ok(run) => AuthorizedCall { context: cx, run },
             Err(denied) => return cx.reject(denied.into()),
         };
+        if cx.must_wait_for_flush() {
+            return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
+        }
         if input.kind.is_rate_limited()
+            && !request.headers.iter().any(|(name, _)| name == COUNTED_HEADER)
             && let Err(problem) = check_rate_limits(&cx.services.limiter, &cx.run, cx.key())
         {
             return cx.reject(problem);
         }
         // Rare paths are boxed to keep the future of every call small.
+        if (matches!(trigger, Trigger::Client) || input.kind.is_internal_query())
+            && !cx.is_placement_stable(cluster)
+            && let Err(error) = Box::pin(cx.await_placement(cluster)).await
+        {
+            return cx.complete(Err(error), Ok(Ok(empty_reply())));
+        }
         if let Some(query_guard) = &cx.call.query {
             return match &input.kind {
                 CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
@@ -108,6 +119,7 @@ impl ShardTask {
             CallKind::Admin | CallKind::Call | CallKind::Socket(_) | CallKind::Query(_) => {
                 self.run_guest(cx, &request, view, idempotent).await
             }
+            CallKind::Timer(_) if is_flush(&input.kind) => Box::pin(self.flush(cx, view)).await,
             CallKind::Timer(command) => Box::pin(self.handle_timer(cx, command, view)).await,
             CallKind::SocketsClosed(closed_sockets) => {
                 Box::pin(cx.handle_closed_sockets(closed_sockets)).await
@@ -223,7 +235,7 @@ async fn deduplicate(
         }
     }
     if cx.call.is_deleted(cluster) {
-        return Some(cx.fail(state_deleted_problem(&cx.workload.name)));
+        return Some(cx.fail(state_deleted_problem(cluster, &cx.workload.name)));
     }
     let idempotent = idempotent?;
     // An earlier owner may have left the reply of an erased object.

@@ -16,7 +16,7 @@ use crate::guests::log_lines::filter_backtrace;
 use crate::problem::Code;
 use crate::view::Workload;
 
-/// The reply header in which a workflow reports that its run has failed or stalled.
+/// The reply header in which a timer's call reports a failure whose writes must commit.
 const OUTCOME_HEADER: &str = "shardloom-outcome";
 
 /// Details of the current call's failure.
@@ -88,6 +88,23 @@ impl ShardTask {
         } else {
             reason.to_owned()
         })
+    }
+
+    /// Records the failure of a Durable Object's alarm, which commits its writes and schedules its own
+    /// retries. Returns the reason, which is the reply's body, if no retry is left.
+    pub(super) fn record_alarm_outcome(
+        &mut self,
+        alarm: StoredCall<'_>,
+        reply: &GuestReply,
+    ) -> Option<String> {
+        let run = match reply.header(OUTCOME_HEADER)? {
+            "retrying" => RunOutcome::Failed,
+            "dead-letter" => RunOutcome::Rejected,
+            _ => return None,
+        };
+        let reason = truncate_text(&String::from_utf8_lossy(&reply.body));
+        let reason = self.record_failed_attempt(alarm, run, Code::Failed.name(), &reason);
+        (run == RunOutcome::Rejected).then_some(reason)
     }
 
     /// Counts a run that has failed or stalled in a turn that succeeded. The reply's body is the reason.

@@ -73,12 +73,13 @@ impl CallContext<'_> {
         let handle = self.handle;
         let _lock = handle.history.lock(self.key()).await;
         let shard_bytes = handle.view.history_bytes().await?;
+        let cause = if changes.has_migrated { PointCause::Migration } else { point_cause(&self.input.kind) };
         let context = RecordContext {
             key: self.key(),
             coverage: handle.coverage()?.ok_or(ShardWriteError::Conflict)?,
             now: self.services.time.now_or_local(),
             version: self.workload.version,
-            cause: (changes.history != HistoryMode::Switch).then(|| point_cause(&self.input.kind)),
+            cause: (changes.history != HistoryMode::Switch).then_some(cause),
             bytes_max: self.history_bytes_max(),
             shard_bytes: shard_bytes.load(Ordering::Relaxed),
             // Cheaper than a system call on every write.

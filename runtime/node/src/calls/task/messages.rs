@@ -15,6 +15,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::RunOutcome;
 
 use super::call::AuthorizedCall;
+use super::execute::COUNTED_HEADER;
 use super::failure_report::StoredCall;
 use super::gate::LogEffect;
 use super::reply::CallCompletion;
@@ -66,7 +67,7 @@ impl AuthorizedCall<'_> {
         let message = InboxMessage {
             from: None,
             method: request.method.clone(),
-            headers: request.headers.clone(),
+            headers: request.headers.iter().filter(|(name, _)| name != COUNTED_HEADER).cloned().collect(),
             body: request.body.clone(),
             ticket: Some(ticket),
             trouble: None,
@@ -171,16 +172,7 @@ impl ShardTask {
             return cx.complete_aborted();
         };
         let stored_call = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
-        let is_denied = matches!(&guest_result, Ok(Err(failure)) if failure.is_denial())
-            && warm.as_ref().is_some_and(|warm| !warm.instance.saw_transient_error());
-        let classification = match message.ticket {
-            // As a dead letter, it would let any caller fill the quota.
-            Some(ticket) if is_denied => {
-                cx.handle.record_denied_message(ticket);
-                Some((RunOutcome::Done, None))
-            }
-            _ => self.classify_attempt(workload, stored_call, &guest_result, warm.as_ref()),
-        };
+        let classification = self.classify_attempt(workload, stored_call, &guest_result, warm.as_ref());
         let Some((run, reason)) = classification else {
             return cx.complete(Ok(LogEffect::Unchanged), guest_result);
         };

@@ -1,8 +1,11 @@
-//! Keeps writes reachable while a deploy changes how keys map to shards.
+//! Keeps writes reachable, and reads current, while a deploy changes how keys map to shards.
 //!
 //! The invariant: a batch is logged only on the shard where the workload's current placement looks for its
 //! keys, and where any placement that a deploy in progress may still commit looks for them. A call that
-//! cannot promise the latter makes that deploy fail before it writes.
+//! cannot promise the latter makes that deploy fail before it writes. A client's call makes the same promise
+//! before it runs, because this node may not know yet that another shard has the key.
+
+use std::time::Duration;
 
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_control::ControlCommand;
@@ -10,7 +13,7 @@ use shardloom_control::operations::SetMovable;
 use shardloom_objects::inbox;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::placement::KeyPlacement;
-use tokio::time::timeout_at;
+use tokio::time::{Instant, timeout_at};
 
 use super::call::CallContext;
 use crate::access::{ClusterAction, Identity, check_access};
@@ -19,7 +22,22 @@ use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 use crate::view::View;
 
+/// How long a call waits for a deploy that may move its key, before it makes that deploy fail. This covers a
+/// deploy for a workload without state.
+const DEPLOY_WAIT_MAX: Duration = Duration::from_secs(1);
+
 impl CallContext<'_> {
+    /// Waits until the call's key is certain to belong to this shard. Fails if the call must be routed again.
+    pub(super) async fn await_placement(&self, view: &View) -> Result<(), ShardWriteError> {
+        let (cluster, name) = (&self.services.cluster, &self.call.workload.name);
+        if !self.is_kept_by_lock(view).await {
+            let deadline = (Instant::now() + DEPLOY_WAIT_MAX).min(self.call.deadline.into());
+            cluster.view_when(|view| !view.movable.contains(name), deadline).await;
+        }
+        while !self.check_placement(&cluster.view()).await? {}
+        Ok(())
+    }
+
     /// Returns whether the call was routed with the current placement, and no deploy is about to change it.
     pub(super) fn is_placement_stable(&self, view: &View) -> bool {
         let routed = self.call.workload.spec.placement();
@@ -37,17 +55,17 @@ impl CallContext<'_> {
         if !is_reachable {
             return Err(ShardWriteError::NotServed);
         }
-        if !view.movable.contains(name) {
-            return Ok(true);
-        }
-        if let Some(lock) = view.function_locks.get(name)
-            && now_unix_ms() < lock.until
-            && self.is_placed_here(view, lock.candidate).await
-        {
+        if !view.movable.contains(name) || self.is_kept_by_lock(view).await {
             return Ok(true);
         }
         self.pin_keys().await?;
         Ok(false)
+    }
+
+    /// Returns whether a new shard function is being compared that also maps the call's keys to this shard.
+    async fn is_kept_by_lock(&self, view: &View) -> bool {
+        let Some(lock) = view.function_locks.get(&self.call.workload.name) else { return false };
+        now_unix_ms() < lock.until && self.is_placed_here(view, lock.candidate).await
     }
 
     /// Returns whether a decision to write that was made with `checked` is still valid in `now`.

@@ -14,6 +14,7 @@ use super::warm_instance::GuestResult;
 use crate::calls::outcome::CallOutcome;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
+use crate::view::View;
 
 /// How long after the owner's disk fills up calls wait for the shard to move, if another node has space.
 const FULL_MOVE_WAIT: Duration = Duration::from_secs(5);
@@ -66,7 +67,8 @@ impl CallContext<'_> {
             },
             (Err(ShardWriteError::NotServed), _) => without_writes(CallOutcome::NotRun, gate_position),
             (Err(ShardWriteError::Deleted), _) => {
-                let problem = state_deleted_problem(&workload.name).executed(Executed::RolledBack);
+                let view = self.services.cluster.view();
+                let problem = state_deleted_problem(&view, &workload.name).executed(Executed::RolledBack);
                 without_writes(CallOutcome::Failed(problem.with_epoch(epoch)), gate_position)
             }
             (Err(ShardWriteError::DiskFull { full_for }), _) if self.is_moving(full_for) => {
@@ -154,10 +156,14 @@ impl CallContext<'_> {
     }
 }
 
-/// Returns the error for a call whose workload and state are gone, even if the name was deployed again.
-pub fn state_deleted_problem(name: &str) -> Problem {
-    let detail =
-        format!("the state of {name} was deleted, restored or converted while the call was in flight");
+/// Returns the error for a call whose state is gone, even if the name was deployed again. The call may be
+/// retried if a restore has replaced that state.
+pub fn state_deleted_problem(view: &View, name: &str) -> Problem {
+    if view.is_state_restored(name) {
+        let detail = format!("{name} was restored or converted while the call was in flight: retry the call");
+        return Problem::new(Code::ShardUnavailable, detail);
+    }
+    let detail = format!("the state of {name} was deleted while the call was in flight");
     Problem::new(Code::UnknownWorkload, detail)
 }
 

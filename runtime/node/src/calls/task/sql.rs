@@ -1,16 +1,22 @@
 //! An operator's statement on an object's database. A read runs like a query, and a write like an edit of the
 //! object's rows. The body of the reply is an [`SqlReply`].
+//!
+//! A statement sees the schema that a call would see, or it is rejected. Like a query, a read discards the
+//! migrations that it has applied.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use shardloom_host::sql::{self as host, ResultSet, SqlCall, SqlEngine, SqlError, SqlSession, Statement};
+use shardloom_host::sql::{
+    self as host, READ_HISTORY, ResultSet, SqlCall, SqlEngine, SqlError, SqlSession, Statement,
+};
 use shardloom_host::{CallError, Clock, LimitHit, Limits, StateError, StateView, Write};
 use shardloom_objects::feed::FeedChange;
 use shardloom_objects::object::scope_writes;
 use shardloom_objects::transaction::Transaction;
 use shardloom_objects::{erasure, sql_pages};
 use shardloom_protocol::call::{Executed, GuestFailure};
+use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::sql::{SqlCommand, SqlReply};
 use shardloom_protocol::workload::StateScope;
 
@@ -24,6 +30,9 @@ use crate::cluster::state::ShardWriteError;
 use crate::guests;
 use crate::problem::{Code, Problem};
 
+/// The request header that asks for pending migrations, and the reply header with the number of applied ones.
+/// They are not fields of the messages, because nodes of format level 11 must still decode those.
+pub(crate) const MIGRATIONS_HEADER: &str = "shardloom-migrations";
 /// The maximum size of a result. The reply must fit in a peer message of the normal class.
 const RESULT_BYTES_MAX: u64 = 8 << 20;
 /// SQLite's result code for a write in a read-only statement.
@@ -54,6 +63,8 @@ struct StatementOutput {
     result: ResultSet,
     writes: Vec<Write>,
     had_database: bool,
+    migration_count: usize,
+    has_migrated: bool,
     /// Holds the quota reservation of the writes.
     _view: Arc<dyn StateView>,
     /// Holds their part of the budget for buffers.
@@ -76,13 +87,14 @@ impl ShardTask {
             () = cx.must_abort(self.queue.interrupts()) => return cx.complete_aborted(),
         };
         let unchanged = || cx.check_not_deleted(Ok(LogEffect::Unchanged));
-        let StatementOutput { result, writes, had_database, _view, _session } = match output {
-            Ok(output) => output,
-            Err(StatementError::Invalid(message)) => {
-                return cx.complete(unchanged(), Ok(Err(GuestFailure::Invalid(message))));
-            }
-            Err(StatementError::Failed(problem)) => return cx.complete(unchanged(), Err(problem)),
-        };
+        let StatementOutput { result, writes, had_database, migration_count, has_migrated, _view, _session } =
+            match output {
+                Ok(output) => output,
+                Err(StatementError::Invalid(message)) => {
+                    return cx.complete(unchanged(), Ok(Err(GuestFailure::Invalid(message))));
+                }
+                Err(StatementError::Failed(problem)) => return cx.complete(unchanged(), Err(problem)),
+            };
         let reply = SqlReply {
             columns: result.columns,
             rows: result.rows.into_iter().map(|row| row.into_iter().map(Into::into).collect()).collect(),
@@ -90,16 +102,23 @@ impl ShardTask {
             is_changed: !writes.is_empty(),
             is_created: !writes.is_empty() && !had_database,
         };
-        let reply = match encoded_reply(&reply) {
+        let mut reply = match encoded_reply(&reply) {
             Ok(reply) => reply,
             Err(error) => return cx.read_failure(error),
         };
+        if migration_count > 0 {
+            reply.headers.push((MIGRATIONS_HEADER.to_owned(), migration_count.to_string()));
+        }
         let write_result = match cx.input.reserve_reply(&reply) {
             Ok(()) if writes.is_empty() => Ok(LogEffect::Unchanged),
             Ok(()) => {
                 let writes = scope_writes(StateScope::Object, cx.key(), writes);
-                let changes =
-                    CallChanges { writes, feed: Some(FeedChange::Remove), ..CallChanges::default() };
+                let changes = CallChanges {
+                    writes,
+                    feed: Some(FeedChange::Remove),
+                    has_migrated,
+                    ..CallChanges::default()
+                };
                 cx.write(changes, &reply).await
             }
             Err(error) => Err(error),
@@ -128,6 +147,8 @@ impl AuthorizedCall<'_> {
             open_view()?;
         }
         let engine = self.sql_engine().await.map_err(StatementError::Failed)?;
+        let must_migrate = self.input.request.headers.iter().any(|(name, _)| name == MIGRATIONS_HEADER);
+        let migrations = if must_migrate { self.listed_migrations().await? } else { None };
         let _read_guard = match &self.call.query {
             Some(query_guard) => Some(self.lock_for_query(&query_guard.object).await),
             None => None,
@@ -148,6 +169,24 @@ impl AuthorizedCall<'_> {
         };
         let mark_error = |error| StateError::new(format!("{error}"));
         let needs_mark = command.is_write && host::needs_import_mark(&transaction).map_err(mark_error)?;
+        let (mut stored_count, mut migration_count) = (0, 0);
+        // A write that creates the database may load a dump, which has its own schema.
+        if had_database {
+            let call_error = |error| from_call_error(&error, command);
+            stored_count =
+                count_migrations(&mut session, &mut transaction, call).await.map_err(call_error)?;
+            migration_count = stored_count;
+            if let Some(migrations) = &migrations {
+                session.set_migrations(migrations.iter().map(Into::into).collect());
+                let result = session.execute(&mut transaction, call, &Statement::default()).await;
+                result.map_err(call_error)?.map_err(migration_failure)?;
+                migration_count =
+                    count_migrations(&mut session, &mut transaction, call).await.map_err(call_error)?;
+            }
+        }
+        if must_migrate && command.is_write && migrations.is_none() {
+            self.check_none_pending(migration_count)?;
+        }
         let result = if !command.is_write {
             session.execute(&mut transaction, call, &statement).await
         } else if had_database || !statement.values.is_empty() || !host::is_dump(&statement.text) {
@@ -174,7 +213,39 @@ impl AuthorizedCall<'_> {
             host::write_import_mark(&mut transaction).map_err(mark_error)?;
         }
         let writes = if command.is_write { transaction.into_writes() } else { Vec::new() };
-        Ok(StatementOutput { result, writes, had_database, _view: view, _session: session })
+        Ok(StatementOutput {
+            result,
+            writes,
+            had_database,
+            migration_count,
+            has_migrated: migration_count > stored_count,
+            _view: view,
+            _session: session,
+        })
+    }
+
+    /// Returns the migrations of the version that runs on this shard, if its component lists them.
+    async fn listed_migrations(&self) -> Result<Option<Arc<[MigrationScript]>>, StatementError> {
+        self.services.guests.migrations(&self.workload.spec.component).await.map_err(|error| {
+            let detail =
+                format!("cannot read the workload's migrations, which --skip-migrations omits: {error}");
+            StatementError::Failed(Problem::new(Code::Refused, detail).executed(Executed::No))
+        })
+    }
+
+    /// Rejects a write if a version that does not list its migrations may have added some. They would
+    /// otherwise run after the write, and convert its values a second time.
+    fn check_none_pending(&self, migration_count: usize) -> Result<(), StatementError> {
+        let (name, version) = (&self.workload.name, self.workload.version);
+        if migration_count == 0 || version == 1 {
+            return Ok(());
+        }
+        let detail = format!(
+            "version {version} of {name} does not list its migrations, so the object may lack some, and nothing \
+             was changed. It has applied {migration_count}. If there are more, first run `shardloom migrate`. \
+             Then pass --skip-migrations"
+        );
+        Err(StatementError::Failed(Problem::new(Code::Refused, detail).executed(Executed::No)))
     }
 
     pub(super) async fn sql_engine(&self) -> Result<SqlEngine, Problem> {
@@ -192,6 +263,16 @@ impl AuthorizedCall<'_> {
     fn explain_missing_database(&self) -> Result<String, StateError> {
         explain_missing_database(&*self.handle.view, &self.workload.name, self.key())
     }
+}
+
+/// Returns the number of migrations that a database records.
+async fn count_migrations(
+    session: &mut SqlSession,
+    transaction: &mut Transaction,
+    call: SqlCall<'_>,
+) -> Result<usize, CallError> {
+    let history = session.execute(transaction, call, &Statement::new(READ_HISTORY)).await?;
+    Ok(history.map_or(0, |history| history.rows.len()))
 }
 
 /// Explains why an object has no database. `view` has all of the workload's rows on the shard.
@@ -225,6 +306,13 @@ fn describe(error: &SqlError, command: &SqlCommand) -> String {
         return format!("{name}: the statement tried to change the database; to allow that, pass --write");
     }
     format!("{name}: {message}")
+}
+
+fn migration_failure(error: SqlError) -> StatementError {
+    let SqlError { name, message, .. } = error;
+    StatementError::Invalid(format!(
+        "{name}: {message}. To read or repair the database as it is stored, pass --skip-migrations"
+    ))
 }
 
 fn from_call_error(error: &CallError, command: &SqlCommand) -> StatementError {

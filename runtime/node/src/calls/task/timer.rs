@@ -154,7 +154,14 @@ impl ShardTask {
         } else {
             Vec::new()
         };
-        let mut next_timer = next(run, reason);
+        let alarm_error = match &answer {
+            Ok(Ok(reply)) if run == RunOutcome::Done => self.record_alarm_outcome(stored_call, reply),
+            _ => None,
+        };
+        let mut next_timer = match alarm_error {
+            Some(_) => next(RunOutcome::Rejected, alarm_error),
+            None => next(run, reason),
+        };
         if Mutation::TimerRefire.is_active() {
             next_timer.get_or_insert_with(|| timer_mutation::retain(&timer, cx.epoch(), now));
         }

@@ -9,7 +9,6 @@ use shardloom_host::{
     CallError, CallOutput, Clock, HandlerInstance, HttpTarget, InstanceContext, InstanceInfo, InvocationKind,
     RecipientError, Recipients, Request, SharedLog, StateView, TimeoutKind, Write,
 };
-use shardloom_objects::erasure;
 use shardloom_protocol::call::{GuestFailure, GuestReply, GuestRequest};
 use shardloom_protocol::trailers;
 use shardloom_protocol::workload::StateScope;
@@ -20,6 +19,10 @@ use super::ShardTask;
 use super::call::{AuthorizedCall, CallContext};
 use super::instances::ObservedState;
 use super::request_gate::RequestGate;
+use super::residents::PendingTimeouts;
+use super::residents::flush_call::{FLUSH_TIMEOUT, is_flush};
+use super::residents::last_call::{LastCall, Timeouts};
+use crate::calls::failure_codes;
 use crate::calls::other_objects::GuestEgress;
 use crate::calls::outcome::{self, Waiter};
 use crate::calls::request::CallKind;
@@ -40,8 +43,11 @@ pub struct WarmInstance {
     requests: Option<Arc<RequestGate>>,
     /// Whether the instance is a resident object's own.
     is_resident: bool,
-    /// Whether the guest's memory may disagree with its object's state, even if the last call is logged.
-    is_outdated: bool,
+    /// Whether the guest's failures have [codes](failure_codes).
+    has_failure_codes: bool,
+    last_call: LastCall,
+    /// The timeouts as of the last call that committed.
+    timeouts: Timeouts,
     _gauge_guard: InstanceGaugeGuard,
 }
 
@@ -70,16 +76,27 @@ impl WarmInstance {
         deadline: Instant,
         state: Arc<dyn StateView>,
     ) -> (WarmInstance, CallOutput) {
-        let (instance, output) = self.instance.call_owned(request, deadline, state).await;
-        let may_have_changed_memory = |error: &CallError| match error {
-            CallError::Failure(failure) => !outcome::to_guest_failure(failure.clone()).precedes_method(),
-            _ => true,
+        let (instance, mut output) = self.instance.call_owned(request, deadline, state).await;
+        let last_call = match self.is_resident {
+            true => LastCall::take_from(&mut output, &instance, self.has_failure_codes),
+            false => LastCall::Completed(Timeouts::None),
         };
-        let is_outdated = self.is_resident
-            && (output.result.as_ref().is_err_and(may_have_changed_memory)
-                || instance.has_discarded()
-                || erasure::requested_key(&output.writes).is_some());
-        (WarmInstance { instance, is_outdated, ..self }, output)
+        (WarmInstance { instance, last_call, ..self }, output)
+    }
+
+    /// Accepts or undoes the last call's changes to the memory. Returns false if the memory may still depend
+    /// on writes that were not logged.
+    fn settle_memory(&mut self, is_written: bool) -> bool {
+        match (self.last_call, is_written) {
+            (LastCall::Completed(timeouts), true) => {
+                self.timeouts = timeouts;
+                self.instance.commit_memory(timeouts == Timeouts::Checkpointed);
+                true
+            }
+            (LastCall::Rejected, true) => true,
+            (LastCall::Erased, true) => false,
+            _ => self.instance.roll_back_memory(),
+        }
     }
 
     /// Returns whether a write fence has stopped a request of the last call. The call then fails, whatever
@@ -152,6 +169,9 @@ impl ShardTask {
         if is_query {
             deadline = deadline.min(started + QUERY_TIMEOUT);
         }
+        if is_flush(&cx.input.kind) {
+            deadline = deadline.min(started + FLUSH_TIMEOUT);
+        }
         // A single-use instance can stop at the caller's deadline, so the caller learns the outcome of its
         // writes.
         let uses_caller_deadline = !workload.reuses_instances() && caller_deadline < deadline;
@@ -178,6 +198,9 @@ impl ShardTask {
             }
         };
         let (warm, CallOutput { result, writes }) = call_result?;
+        if warm.last_call.leaves_timeouts() && !cx.may_leave_timeouts() {
+            return None;
+        }
         let has_timed_out = matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
         let answer =
             self.classify_result(workload, result, || warm.instance.error_tail()).map_err(|problem| {
@@ -187,21 +210,26 @@ impl ShardTask {
                 let problem = outcome::explain_timeout(problem, deadline - started, waiter);
                 if uses_caller_deadline { outcome::to_deadline_exceeded(problem) } else { problem }
             });
+        let answer = match answer {
+            Ok(Err(failure)) if warm.has_failure_codes => Ok(Err(failure_codes::decode(failure))),
+            answer => answer,
+        };
         Some(GuestRun { warm, answer, writes })
     }
 
     /// Retains a call's instance for the next call, if it is reusable.
-    pub(super) fn retain_instance(&mut self, workload: &Workload, warm: WarmInstance, is_written: bool) {
+    pub(super) fn retain_instance(&mut self, workload: &Workload, mut warm: WarmInstance, is_written: bool) {
         warm.instance.release_buffers();
+        // Otherwise the guest's memory may depend on discarded writes, or must not be exposed to the next
+        // caller.
         let is_reusable =
-            is_written && !warm.is_outdated && !warm.instance.is_dead() && workload.reuses_instances();
+            !warm.instance.is_dead() && warm.settle_memory(is_written) && workload.reuses_instances();
         let needs_recycling = is_reusable && warm.instance.needs_recycling();
         if needs_recycling {
             self.context.metrics.instances_recycled.inc();
         }
-        // Otherwise the guest's memory may depend on discarded writes, or must not be exposed to the next
-        // caller.
-        self.warm = Some(warm).filter(|_| is_reusable && !needs_recycling);
+        let awaits_flush = warm.timeouts != Timeouts::None;
+        self.warm = Some(warm).filter(|_| is_reusable && (!needs_recycling || awaits_flush));
     }
 
     /// Takes an instance of this epoch and revision, or creates one.
@@ -230,8 +258,11 @@ impl ShardTask {
             let detail = format!("the shard's owner, node {node}, cannot run {name}: {error}");
             Problem::new(Code::ShardUnavailable, detail)
         })?;
+        // The compiled code can run even if the component's file is lost.
+        let has_failure_codes = workload.spec.has_durable_objects()
+            || self.context.guests.is_class(&workload.spec).await.unwrap_or(false);
         let limits = guests::limits(&workload.spec.limits);
-        let mut setting = self.setting(workload, handle);
+        let mut setting = self.setting(workload, handle)?;
         let requests = setting.outgoing.take().map(RequestGate::new);
         setting.outgoing = requests.clone().map(|gate| gate as _);
         let instance = Box::pin(HandlerInstance::instantiate(&handler, &limits, setting))
@@ -247,7 +278,9 @@ impl ShardTask {
             revision,
             requests,
             is_resident,
-            is_outdated: false,
+            has_failure_codes,
+            last_call: LastCall::Completed(Timeouts::None),
+            timeouts: Timeouts::None,
             _gauge_guard,
         })
     }
@@ -280,9 +313,13 @@ impl ShardTask {
     }
 
     /// Returns the instance settings for this version on this shard.
-    fn setting(&self, workload: &Workload, handle: &StateHandle) -> InstanceContext {
+    fn setting(&self, workload: &Workload, handle: &StateHandle) -> Result<InstanceContext, Problem> {
+        handle.setting(workload.revision(), || self.create_setting(workload, handle))
+    }
+
+    fn create_setting(&self, workload: &Workload, handle: &StateHandle) -> Result<InstanceContext, Problem> {
         let (spec, context, guests) = (&workload.spec, &self.context, &self.context.guests);
-        handle.setting(workload.revision(), || InstanceContext {
+        Ok(InstanceContext {
             info: InstanceInfo {
                 shard: self.shard,
                 shard_count: context.shard_count,
@@ -295,7 +332,7 @@ impl ShardTask {
                 spec.config.clone(),
                 &workload.name,
                 &workload.secrets,
-            )),
+            )?),
             log: SharedLog::new(
                 guests.lines().sink(&workload.name, Some(self.shard)),
                 &guests::limits(&spec.limits),
@@ -318,7 +355,7 @@ impl ShardTask {
     fn borrow_instance(&self, workload: &Workload, handle: &StateHandle) -> Option<WarmInstance> {
         let shard_epoch = ShardEpoch { shard: self.shard, epoch: handle.epoch };
         let mut warm = self.context.instances.take(&workload.name, workload.revision(), shard_epoch)?;
-        let setting = self.setting(workload, handle);
+        let setting = self.setting(workload, handle).ok()?;
         warm.instance.reassign(setting.info, setting.log);
         warm.epoch = handle.epoch;
         Some(warm)
@@ -329,9 +366,7 @@ impl ShardTask {
         let Some(warm) = self.warm.take() else { return };
         let CallContext { workload, handle, .. } = cx;
         if warm.is_resident {
-            let evicted_count = self.context.residents.put(&workload.name, cx.key(), warm, cx.residency());
-            self.context.metrics.instances_evicted.inc_by(evicted_count as u64);
-            return;
+            return self.return_resident(cx, warm);
         }
         let observed_state = ObservedState {
             shard_epoch: ShardEpoch { shard: self.shard, epoch: handle.epoch },
@@ -339,6 +374,20 @@ impl ShardTask {
             committed: handle.state.committed(),
         };
         self.context.instances.put(&workload.name, warm.revision, warm, observed_state);
+    }
+
+    fn return_resident(&self, cx: &CallContext<'_>, warm: WarmInstance) {
+        let (name, permit) = (&cx.workload.name, &cx.call.permit);
+        // After a discard, the restored memory lacks the writes that the call has kept.
+        let is_evicted = warm.last_call == LastCall::Discarded || warm.instance.needs_recycling();
+        let hold = permit.flush_hold().filter(|_| warm.timeouts != Timeouts::None);
+        let timeouts = hold.map(|hold| PendingTimeouts { _hold: hold.clone(), is_evicted });
+        let evicted_count = self.context.residents.put(name, cx.key(), warm, cx.residency(), timeouts);
+        self.context.metrics.instances_evicted.inc_by(evicted_count as u64);
+        // A change may have closed the workload while the call was running.
+        if hold.is_some() && (is_evicted || !permit.hold_for_flush(name)) {
+            self.context.cluster.flush_holds().request_flush();
+        }
     }
 }
 

@@ -47,6 +47,8 @@ pub(super) struct CallChanges<'a> {
     /// Whether the changes are separate from the call, so that the log does not mark the call as executed.
     pub(super) is_internal_write: bool,
     pub(super) history: HistoryMode,
+    /// Whether an operator's changes include migrations, which history attributes to the deployed version.
+    pub(super) has_migrated: bool,
 }
 
 /// The treatment of changes by a shard that records history.

@@ -75,17 +75,9 @@ impl Secrets {
         mut config: BTreeMap<String, String>,
         workload: &str,
         secrets: &WorkloadSecrets,
-    ) -> BTreeMap<String, String> {
-        for (name, secret) in secrets.present() {
-            let key = self.keys.get(secret.sealed.key);
-            match key.and_then(|key| encryption::decrypt(&key, workload, name, &secret.sealed)) {
-                Some(value) => drop(config.insert(name.clone(), value)),
-                None => {
-                    tracing::warn!(workload, name, "cannot decrypt secret; the workload runs without it")
-                }
-            }
-        }
-        config
+    ) -> Result<BTreeMap<String, String>, Problem> {
+        config.extend(decrypt_all(&self.keys, workload, secrets)?);
+        Ok(config)
     }
 
     /// Returns the IDs of the keys that this node lacks.
@@ -116,5 +108,44 @@ impl Secrets {
         let keys = Arc::clone(&self.keys);
         let store_result = tokio::task::spawn_blocking(move || keys.add(&new_keys)).await;
         store_result.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
+    }
+}
+
+/// Fails if a key is wrong, or was deleted because its secret has just been replaced.
+fn decrypt_all(
+    keys: &KeyFile,
+    workload: &str,
+    secrets: &WorkloadSecrets,
+) -> Result<BTreeMap<String, String>, Problem> {
+    let mut values = BTreeMap::new();
+    for (name, secret) in secrets.present() {
+        let owner = secret.inherited_from.as_deref().unwrap_or(workload);
+        let key = keys.get(secret.sealed.key);
+        let Some(value) = key.and_then(|key| encryption::decrypt(&key, owner, name, &secret.sealed)) else {
+            let message = format!(
+                "cannot decrypt the secret {name:?} of {workload}. If this persists, set it again \
+                 (`shardloom secrets set {owner} {name}`)"
+            );
+            return Err(Problem::new(Code::ShardUnavailable, message));
+        };
+        values.insert(name.clone(), value);
+    }
+    Ok(values)
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_control::Secret;
+
+    use super::*;
+
+    #[test]
+    fn undecryptable_secret_is_not_omitted() {
+        let key = encryption::generate_key().unwrap();
+        let sealed = encryption::encrypt(&key, "shop", "API_KEY", "hunter2").unwrap();
+        let secret = Secret { sealed, since: 1, inherited_from: None };
+        let secrets = WorkloadSecrets { changed: 1, by_name: [("API_KEY".to_owned(), secret)].into() };
+        let problem = decrypt_all(&KeyFile::default(), "shop", &secrets).unwrap_err();
+        assert!(problem.detail.contains("secrets set shop API_KEY"), "{}", problem.detail);
     }
 }

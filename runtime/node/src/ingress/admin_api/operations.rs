@@ -13,9 +13,11 @@ use shardloom_control::operations::{AdminStep, FirstStep, RetainForBackup, Start
 
 use super::backup::retention_deadline;
 use crate::ingress::admin_request::AdminRequest;
+use crate::operate::backup::restore::check_staging;
 use crate::operate::operations;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
+use crate::view::View;
 
 /// `GET /v1/admin/operations`
 pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<OperationList, Problem> {
@@ -28,7 +30,7 @@ pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Oper
             EndReason::Expired => OperationState::Expired,
         },
         ended_at: Some(ended_operations.index),
-        ..describe(&ended_operations.operation)
+        ..describe(&view, &ended_operations.operation)
     });
     let redact = |operation: AdminOperation| match request.role {
         TokenRole::Admin => operation,
@@ -36,7 +38,13 @@ pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Oper
     };
     Ok(OperationList {
         index: Some(view.applied),
-        operations: view.operations.running().map(describe).chain(ended_operations).map(redact).collect(),
+        operations: view
+            .operations
+            .running()
+            .map(|operation| describe(&view, operation))
+            .chain(ended_operations)
+            .map(redact)
+            .collect(),
     })
 }
 
@@ -54,7 +62,10 @@ pub async fn start(
             let deadline = retention_deadline(&server).ok_or_else(unknown)?;
             FirstStep::Backup(RetainForBackup { backup: token, until: Some(deadline) })
         }
-        (OperationType::ToObjects, Some(name)) => FirstStep::ToObjects(StartConversion { name, token }),
+        (OperationType::ToObjects, Some(name)) => {
+            check_staging(&server.cluster.view())?;
+            FirstStep::ToObjects(StartConversion { name, token })
+        }
         _ => {
             let detail = "`kind` must be \"backup\" without a `workload`, or \"to-objects\" with one";
             return Err(Problem::new(Code::BadRequest, detail));
@@ -74,7 +85,7 @@ pub async fn start(
         .find(|operation| operation.kind.token() == Some(token));
     let not_visible_error =
         || Problem::new(Code::NoLeader, "the operation has started, but is not yet visible on this node");
-    started.map(describe).ok_or_else(not_visible_error)
+    started.map(|operation| describe(&view, operation)).ok_or_else(not_visible_error)
 }
 
 /// `POST /v1/admin/operations/{id}/complete`
@@ -119,12 +130,17 @@ pub fn summarize(operation: &control::AdminOperation) -> OperationSummary {
     OperationSummary { id: operation.id, kind, workloads }
 }
 
-fn describe(operation: &control::AdminOperation) -> AdminOperation {
+fn describe(view: &View, operation: &control::AdminOperation) -> AdminOperation {
+    let is_staged = |restore| {
+        view.restores.staged().is_some_and(|staged| staged.number == restore)
+            || operation.kind.workloads().iter().any(|name| view.restores.last_aborted(name) == restore)
+    };
     AdminOperation {
         summary: summarize(operation),
         state: OperationState::Running,
         ended_at: None,
         replaces_state: operation.restore().is_some(),
+        is_staged: operation.restore().is_some_and(is_staged),
         backup: match &operation.kind {
             OperationKind::Restore { backup, .. } => Some(backup.to_string()),
             _ => None,

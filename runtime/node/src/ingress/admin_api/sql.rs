@@ -25,7 +25,7 @@ pub async fn execute(
     let key = body.key.clone();
     let command = sql::to_command(body)?;
     sql::check_target(&server, &name, &key)?;
-    if command.is_write {
+    if command.sql.is_write {
         // A statement that has started commits even if its client disconnects, and must still be audited.
         let task_server = Arc::clone(&server);
         let write =

@@ -8,8 +8,8 @@ use shardloom_api::objects::{
     Erase, Erased, ObjectListQuery, Objects, RowPatch, RowPatchResult, Rows, RowsQuery,
 };
 use shardloom_api::workloads::{
-    Deploy, RollBackQuery, State, UndeployQuery, Undeployed, Version, VersionChange, VersionState, Workload,
-    WorkloadCanary, WorkloadDetails,
+    Consequences, Deploy, DeployQuery, PromoteQuery, RollBackQuery, State, UndeployQuery, Undeployed,
+    Version, VersionChange, VersionState, Workload, WorkloadCanary, WorkloadDetails,
 };
 use shardloom_control::{Event, TokenRole, WorkloadVersion};
 use shardloom_protocol::peer::VersionCount;
@@ -19,7 +19,8 @@ use super::status::format_node_ids;
 use crate::access::AuthorizedAction;
 use crate::ingress::admin_request::{AdminRequest, redact_values};
 use crate::objects::{inspect, sizes};
-use crate::operate::deploy::{self, FunctionChoice, Rollout};
+use crate::operate::deploy;
+use crate::operate::guard::{self, Consent, GuardedChange};
 use crate::operate::state::usage::{StateUsage, collect_usage};
 use crate::operate::status::version_stats;
 use crate::operate::undeploy::{self, UndeployMode};
@@ -138,36 +139,34 @@ fn version_row(
 }
 
 /// `PUT /v1/workloads/{name}`
-pub async fn deploy(server: Arc<NodeServer>, request: AdminRequest<(), Manifest>) -> Result<Deploy, Problem> {
-    let function = match request.body.names_shard_function() {
-        true => FunctionChoice::Specified,
-        false => FunctionChoice::Inherited,
-    };
-    let (name, Manifest { spec, canary, require_labels, .. }) = (request.parameter, request.body);
-    let component = spec.component;
-    let rollout = canary.map_or(Rollout::All, Rollout::Canary);
-    let outcome = deploy::deploy(
-        &server,
-        &request.authorization,
-        &name,
-        spec,
-        function,
-        rollout,
-        require_labels.clone(),
-    )
-    .await?;
+pub async fn deploy(
+    server: Arc<NodeServer>,
+    request: AdminRequest<DeployQuery, Manifest>,
+) -> Result<Deploy, Problem> {
+    let (name, manifest) = (request.parameter, request.body);
+    let consent = Consent { expect: None, force: request.query.force };
+    let outcome = deploy::deploy(&server, &request.authorization, &name, &manifest, consent).await?;
     Ok(Deploy {
         name,
         version: outcome.version,
         unchanged: outcome.is_unchanged,
-        component: component.to_string(),
-        canary: canary.map(|share| share.to_string()),
-        require_labels,
+        component: manifest.spec.component.to_string(),
+        canary: manifest.canary.map(|share| share.to_string()),
+        require_labels: outcome.labels,
         confirmed_by: format_node_ids(outcome.confirmed_by),
         against: outcome.diff.as_ref().map(|against| against.version),
         differences: outcome.diff.map(|against| against.differences),
         notes: outcome.notes,
     })
+}
+
+/// `POST /v1/workloads/{name}/check`
+pub async fn check(
+    server: Arc<NodeServer>,
+    request: AdminRequest<(), Manifest>,
+) -> Result<Consequences, Problem> {
+    let change = GuardedChange::Activate(&request.body.spec);
+    Ok(Consequences { consequences: guard::consequences(&server.cluster.view(), &request.parameter, change) })
 }
 
 /// `POST /v1/workloads/{name}/erase`
@@ -225,8 +224,14 @@ pub async fn edit_rows(
 }
 
 /// `POST /v1/workloads/{name}/promote`
-pub async fn promote(server: Arc<NodeServer>, request: AdminRequest) -> Result<VersionChange, Problem> {
-    let outcome = versions::promote(&server, &request.authorization, &request.parameter).await?;
+pub async fn promote(
+    server: Arc<NodeServer>,
+    request: AdminRequest<PromoteQuery>,
+) -> Result<VersionChange, Problem> {
+    let PromoteQuery { expect, force } = request.query;
+    let outcome =
+        versions::promote(&server, &request.authorization, &request.parameter, Consent { expect, force })
+            .await?;
     Ok(change_row(&server, request.parameter, outcome))
 }
 
@@ -235,8 +240,10 @@ pub async fn roll_back(
     server: Arc<NodeServer>,
     request: AdminRequest<RollBackQuery>,
 ) -> Result<VersionChange, Problem> {
+    let RollBackQuery { to, expect, force } = request.query;
+    let consent = Consent { expect, force };
     let outcome =
-        versions::roll_back(&server, &request.authorization, &request.parameter, request.query.to).await?;
+        versions::roll_back(&server, &request.authorization, &request.parameter, to, consent).await?;
     Ok(change_row(&server, request.parameter, outcome))
 }
 
@@ -258,8 +265,15 @@ pub async fn undeploy(
     server: Arc<NodeServer>,
     request: AdminRequest<UndeployQuery>,
 ) -> Result<Undeployed, Problem> {
-    let UndeployQuery { delete_state, since } = request.query;
+    let UndeployQuery { delete_state, since, expect, force } = request.query;
     let mode = if delete_state { UndeployMode::DeleteState { since } } else { UndeployMode::KeepState };
-    let rows = undeploy::undeploy(&server, &request.authorization, request.parameter, mode).await?;
+    let rows = undeploy::undeploy(
+        &server,
+        &request.authorization,
+        request.parameter,
+        mode,
+        Consent { expect, force },
+    )
+    .await?;
     Ok(Undeployed { rows_deleted: delete_state.then_some(rows) })
 }

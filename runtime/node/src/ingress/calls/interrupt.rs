@@ -44,12 +44,7 @@ pub(super) async fn check(
         }
         _ => return None,
     };
-    let open_query = server.router.register_call();
-    let kind = CallKind::Query(Arc::new(QuerySource::Client));
-    // The query's reply must not count against the call's reservation.
-    let mut query = CallRequest { id: open_query.id(), kind, in_flight: None, ..call.clone() };
-    Arc::make_mut(&mut query.request).headers.extend(check_headers(socket));
-    match route_call(server, version, None, bearer, query).await {
+    match run_check(server, version, bearer, call, socket).await {
         Ok(CallResponse { result: Ok(reply), .. }) if socket.is_none() || reply.body == APPROVAL => {
             let header = (CHECKED_INTERRUPT_HEADER.to_owned(), true.to_string());
             Arc::make_mut(&mut call.request).headers.push(header);
@@ -58,4 +53,20 @@ pub(super) async fn check(
         _ if socket.is_some() => None,
         rejection => Some(rejection.map_err(|problem| problem.executed(Executed::No))),
     }
+}
+
+/// Runs a call as a query, in which a class only authorizes the caller and validates the arguments.
+pub(super) async fn run_check(
+    server: &NodeServer,
+    version: &Workload,
+    bearer: Option<&[u8]>,
+    call: &CallRequest,
+    socket: Option<SocketId>,
+) -> Result<CallResponse, Problem> {
+    let open_query = server.router.register_call();
+    let kind = CallKind::Query(Arc::new(QuerySource::Client));
+    // The query's reply must not count against the call's reservation.
+    let mut query = CallRequest { id: open_query.id(), kind, in_flight: None, ..call.clone() };
+    Arc::make_mut(&mut query.request).headers.extend(check_headers(socket));
+    route_call(server, version, None, bearer, query).await
 }

@@ -27,6 +27,7 @@ use crate::calls::message_ids;
 use crate::calls::request::CallKind;
 use crate::ingress::admin_request::{AdminRequest, parse_query};
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
+use crate::ingress::forwarded;
 use crate::objects::messages::{listing, sent};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -114,7 +115,8 @@ async fn lookup_status(server: &NodeServer, request: &Parts) -> Result<Response,
     if let Some(deployed) = view.workloads.get(&workload) {
         // Only callers that could have sent the message may read its reply.
         let version = server.router.version_for(&view, deployed, &key).await?;
-        let identity = super::identify(server, &version, gateway, &request.headers).await?;
+        let is_loopback = forwarded::is_from_loopback(&request.extensions);
+        let identity = super::identify(server, &version, gateway, is_loopback, &request.headers).await?;
         let run = RunRequest::new(version, Trigger::MessageStatus, "").with_grants(&view);
         caller = check_access(&identity, run, &view.access)?.caller();
     }

@@ -5,6 +5,7 @@
 //! `error_headers` and `login` cover the responses that a node sends on a workload's behalf. `gateway` runs
 //! components that have no key, and passes their calls to these handlers.
 
+mod class_check;
 pub(crate) mod conformance;
 pub(crate) mod error_headers;
 pub(crate) mod gateway;
@@ -28,6 +29,7 @@ use http_body_util::BodyExt;
 use percent_encoding::percent_decode_str;
 use shardloom_api::calls::CallParams;
 use shardloom_host::fields;
+use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::call::{CALLER, Executed, GuestRequest, HttpTarget, is_preflight};
 use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::gateway::GatewayCaller;
@@ -92,6 +94,8 @@ pub(crate) struct CallTarget {
     pub(super) forwarded_headers: Vec<(String, String)>,
     /// Whether the request looks like a CORS preflight, which carries no credentials.
     pub(super) is_preflight: bool,
+    /// Whether the connection is from this machine.
+    pub(super) is_loopback: bool,
     /// The gateway that makes the call, if any. Such a request carries this value as an extension.
     pub(super) gateway: Option<Arc<GatewayCaller>>,
 }
@@ -151,6 +155,7 @@ impl CallTarget {
                 (!params.is_empty()).then(|| (PARAMS_HEADER.to_owned(), params.join("&"))),
             ),
             is_preflight: false,
+            is_loopback: forwarded::is_from_loopback(request.extensions()),
             gateway: request.extensions().get().cloned(),
         })
     }
@@ -268,7 +273,17 @@ pub(super) async fn execute(
     }
     let result = match rejection {
         Some(rejection) => rejection,
-        None => route_call(server, version, key_from.as_ref(), bearer, call).await,
+        None if matches!(call.kind, CallKind::Send) => {
+            Box::pin(class_check::send(server, version, bearer, call)).await
+        }
+        None => match route_call(server, version, key_from.as_ref(), bearer, call.clone()).await {
+            Ok(response) if class_check::is_replay(&call, &response) => {
+                Box::pin(class_check::authorize_replay(server, version, bearer, call))
+                    .await
+                    .map(|()| response)
+            }
+            result => result,
+        },
     };
     drop(open_call);
     if let Some(span) = span {
@@ -301,7 +316,8 @@ pub(super) async fn admit(
     let (identity, trigger) = match target.is_preflight && is_preflight(&target.method, &guest_headers) {
         true => (Identity::Client(Credentials::Nothing), Trigger::Preflight),
         false => {
-            (identify(server, workload, target.gateway.as_deref(), request_headers).await?, Trigger::Client)
+            let gateway = target.gateway.as_deref();
+            (identify(server, workload, gateway, target.is_loopback, request_headers).await?, Trigger::Client)
         }
     };
     let mut caller = None;
@@ -331,11 +347,17 @@ async fn identify(
     server: &NodeServer,
     workload: &Workload,
     gateway: Option<&GatewayCaller>,
+    is_loopback: bool,
     headers: &HeaderMap,
 ) -> Result<Identity, Problem> {
+    // On a node behind a proxy, any connection from this machine may be the proxy's.
+    let is_local = workload.spec.callers == AuthMode::Local
+        && is_loopback
+        && !forwarded::is_forwarded(headers)
+        && server.http.get().is_none_or(|http| http.trusted_proxies.is_empty());
     match gateway {
         Some(caller) => Ok(Identity::Client(Credentials::Gateway(caller.clone()))),
-        None => server.admission.identify(workload, bearer(headers)).await,
+        None => server.admission.identify(workload, bearer(headers), is_local).await,
     }
 }
 
@@ -366,7 +388,7 @@ pub(super) async fn route_call(
     let view = server.cluster.view_when(|view| newer_version(view).is_some(), catch_up_deadline).await;
     let Some(current) = newer_version(&view) else { return Err(rejection) };
     let current = server.router.version_for(&view, &current, &call.request.key).await?;
-    call.identity = server.admission.identify(&current, bearer).await?;
+    call.identity = server.admission.identify(&current, bearer, false).await?;
     server.router.call(&version.name, key_from, call).await
 }
 

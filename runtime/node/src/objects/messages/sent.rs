@@ -108,9 +108,6 @@ fn read_status(handle: &StateHandle, params: &SentStatusRequest) -> Result<SentS
     if let IdempotencyStatus::Replied(_, reply) = record {
         return Ok(SentStatus::Done(reply));
     }
-    if handle.is_denied_message(params.ticket) {
-        return Ok(SentStatus::GivenUp("not authorized to call this method; the message was dropped".into()));
-    }
     let dead_letter = find(state, params, DEAD_LETTER)?;
     Ok(dead_letter
         .map_or(SentStatus::Unknown, |(_, message)| SentStatus::GivenUp(message.trouble.unwrap_or_default())))

@@ -5,8 +5,7 @@
 //! The snapshot is a fixed position in the shard's log, so it stays valid if the shard moves or is written
 //! to. If the owner dies midway, the reader restarts the shard.
 //!
-//! Backups are restored by [`restore`], or by [`restore_by_shard`] for clients of the first release.
-//! [`database_export`] reads a single object's database in the same way.
+//! Backups are restored by [`restore`]. [`database_export`] reads a single object's database in the same way.
 
 pub mod database_export;
 pub mod restore;
@@ -113,7 +112,9 @@ async fn start_read(server: &NodeServer, shard: ShardId) -> Result<(BackupRead, 
         return Err(TransferError::Busy);
     }
     let permit = server.cluster.enter(shard).map_err(|_| TransferError::NotServed)?;
-    let state = server.cluster.state(shard, permit.epoch()).ok_or(TransferError::NotServed)?;
+    // No backup runs during a restore, and the restore reads its own rows back.
+    let state = server.cluster.restored_state(&server.cluster.view(), shard, permit.epoch());
+    let state = state.ok_or(TransferError::NotServed)?;
     let frozen = state.freeze().await.map_err(|_| TransferError::NotServed)?;
     state.await_commit(frozen.tail().position).await?;
     if !permit.may_reply() {

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use shardloom_api::restore::Begin;
+use shardloom_control::level::STAGED_RESTORES;
 use shardloom_control::operations::{AdminStep, FirstStep};
 use shardloom_control::{ControlCommand, Restore, RestoreChange};
 use shardloom_protocol::batch::WORKLOAD_BYTES_MAX;
@@ -28,7 +29,7 @@ use crate::view::View;
 const APPLIED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Starts or resumes the restore of a backup, and returns the restore's number. If the request lists
-/// workloads, only those are restored, and they are validated before any of their state is deleted.
+/// workloads, only those are restored, and they keep their old rows until the restore ends.
 pub async fn begin(
     server: &NodeServer,
     authorization: &AuthorizedAction,
@@ -37,6 +38,9 @@ pub async fn begin(
     let Begin { backup, only, undeployed_after, invocation, operation } = request;
     let names: BTreeMap<String, SavedWorkloadState> =
         only.into_iter().map(|(name, saved)| (name, saved.0)).collect();
+    if !names.is_empty() && server.cluster.view().restores.under_way.is_none() {
+        check_staging(&server.cluster.view())?;
+    }
     for (name, saved) in &names {
         validate_name(server, name, saved).await?;
     }
@@ -58,6 +62,16 @@ pub async fn begin(
     let already_ended =
         || Problem::new(Code::Refused, "another client has already finished or aborted this restore");
     in_progress.map(|restore| restore.number).ok_or_else(already_ended)
+}
+
+/// Fails unless the cluster can replace a workload's rows without deleting the old ones first.
+pub fn check_staging(view: &View) -> Result<(), Problem> {
+    if view.format_level >= STAGED_RESTORES {
+        return Ok(());
+    }
+    let detail = "cannot replace a workload's state during an upgrade, because an interruption could lose it: \
+        upgrade all nodes first";
+    Err(Problem::new(Code::Refused, detail))
 }
 
 /// Records the backup's entry for a workload name. A workload that was deployed is first validated on all
@@ -137,14 +151,17 @@ pub async fn write_rows(server: &NodeServer, rows: RestoreRows) -> Result<(), Pr
 pub async fn write_rows_local(server: &NodeServer, rows: RestoreRows) -> Result<(), TransferError> {
     let RestoreRows { shard, restore, rows } = rows;
     let batches = to_batches(rows)?;
-    server.cluster.view_when(|view| view.applied >= restore, Instant::now() + APPLIED_TIMEOUT).await;
+    let view =
+        server.cluster.view_when(|view| view.applied >= restore, Instant::now() + APPLIED_TIMEOUT).await;
     let names: BTreeSet<String> = batches.iter().map(|batch| batch.workload.clone()).collect();
     let in_progress = |view: &View| {
         view.restores.running(restore).map_err(|rejection| rejection.to_string())?;
         let unexpected_name = names.iter().find(|name| !view.restores.holds(name));
         unexpected_name.map_or(Ok(()), |name| Err(format!("{name} is not part of this restore")))
     };
-    RestoreWriter::enter(server, shard)?.write(batches, in_progress).await
+    // With any other view, the writer would address the workloads' live rows.
+    in_progress(&view).map_err(TransferError::Refused)?;
+    RestoreWriter::enter(server, &view, shard)?.write(batches, in_progress).await
 }
 
 /// Returns a warning if a restore is in progress, because it may have been abandoned halfway.

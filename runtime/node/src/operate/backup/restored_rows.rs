@@ -30,10 +30,15 @@ pub(crate) struct RestoreWriter<'a> {
 }
 
 impl<'a> RestoreWriter<'a> {
-    /// Returns a writer for the shard. Fails if this node does not serve it.
-    pub(crate) fn enter(server: &'a NodeServer, shard: ShardId) -> Result<RestoreWriter<'a>, TransferError> {
+    /// Returns a writer for the restore that runs in `view`. Fails if this node does not serve the shard.
+    pub(crate) fn enter(
+        server: &'a NodeServer,
+        view: &View,
+        shard: ShardId,
+    ) -> Result<RestoreWriter<'a>, TransferError> {
         let permit = server.cluster.enter(shard).map_err(|_| TransferError::NotServed)?;
-        let state = server.cluster.state(shard, permit.epoch()).ok_or(TransferError::NotServed)?;
+        let state =
+            server.cluster.restored_state(view, shard, permit.epoch()).ok_or(TransferError::NotServed)?;
         Ok(RestoreWriter { server, shard, permit, state })
     }
 

@@ -1,5 +1,4 @@
-//! Compares a workload version with its predecessor, setting by setting. A deploy specifies every setting, so
-//! omitted ones are removed.
+//! Compares a workload version with its predecessor, setting by setting.
 
 use std::collections::{BTreeMap, BTreeSet};
 

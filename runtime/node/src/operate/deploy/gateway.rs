@@ -58,7 +58,7 @@ fn grant_warning(gateway: &str, target: &str, target_spec: Option<&WorkloadSpec>
         None => "is not deployed",
         Some(spec) if spec.is_gateway() => "is a gateway",
         Some(spec) => match spec.callers {
-            AuthMode::Token => return None,
+            AuthMode::Local | AuthMode::Token | AuthMode::NamedToken => return None,
             AuthMode::Jwt { .. } => "requires a JWT",
             AuthMode::Open => {
                 return Some(format!(

@@ -78,8 +78,11 @@ async fn sample_histories(
         after: None,
         limit: SAMPLE_OBJECTS_MAX,
     };
-    let command =
-        sql::to_command(SqlRequest { statement: Some(READ_HISTORY.to_owned()), ..SqlRequest::default() })?;
+    let command = sql::to_command(SqlRequest {
+        statement: Some(READ_HISTORY.to_owned()),
+        skip_migrations: true,
+        ..SqlRequest::default()
+    })?;
     for key in inspect::page(server, &request).await.0 {
         let Ok(result) = sql::execute(server, name, &key, command.clone()).await else { continue };
         let hashes = result.rows.into_iter().filter_map(|mut row| match row.pop()?.0 {

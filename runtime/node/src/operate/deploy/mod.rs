@@ -7,6 +7,7 @@ pub mod comparison;
 pub mod differences;
 mod gateway;
 mod history;
+pub mod inheritance;
 pub mod labels;
 pub mod migrations;
 pub mod removed_methods;
@@ -16,12 +17,12 @@ mod skipped_nodes;
 use std::time::Duration;
 
 use futures::future::join_all;
+use shardloom_api::manifest::Manifest;
 use shardloom_api::workloads::Difference;
 use shardloom_control::operations::{ChangeVersion, Note};
 use shardloom_control::{ControlCommand, ControlOutcome, Labels, RestoreError, VersionChange, check_canary};
 use shardloom_host::{
-    AdmittedComponent, DeclaredSettings, World, imports_messages, imports_queries, missing_imports,
-    outgoing_http,
+    AdmittedComponent, World, imports_messages, imports_queries, missing_imports, outgoing_http,
 };
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
@@ -33,7 +34,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use self::activation::check_hosts;
 use self::differences::differences;
-use super::state::usage;
+use self::inheritance::ResolvedDeploy;
+use super::guard::{Consent, GuardedChange};
 use crate::access::AuthorizedAction;
 use crate::admission;
 use crate::cluster::peers::RpcError;
@@ -64,6 +66,8 @@ pub struct DeployOutcome {
     pub is_unchanged: bool,
     /// Nodes that compiled and validated the version before it took effect.
     pub confirmed_by: Vec<NodeId>,
+    /// The labels that the workload requires from now on.
+    pub labels: Labels,
     /// Changes from the previous version. `None` if the workload was not deployed before.
     pub diff: Option<VersionDiff>,
     /// Warnings for the user.
@@ -96,30 +100,21 @@ pub enum Rollout {
     Canary(CanaryShare),
 }
 
-/// The source of a new version's shard function.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum FunctionChoice {
-    /// The spec's function, which may be the built-in one.
-    Specified,
-    /// The function that the workload has, or had when it was undeployed.
-    Inherited,
-}
-
-/// Deploys a workload on all live nodes. If `labels` is not empty, nodes without those labels can no longer
-/// own shards.
+/// Deploys a workload on all live nodes. If it requires labels, nodes without them can no longer own
+/// shards.
 ///
 /// On error nothing has changed, unless `executed` is `unknown`.
 pub async fn deploy(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     name: &str,
-    mut spec: WorkloadSpec,
-    function: FunctionChoice,
-    rollout: Rollout,
-    labels: Labels,
+    manifest: &Manifest,
+    consent: Consent,
 ) -> Result<DeployOutcome, Problem> {
     let deadline = Instant::now() + server.deploy_deadline();
-    check_spec(name, &spec)?;
+    let Manifest { spec, require_labels: labels, .. } = manifest;
+    let rollout = manifest.canary.map_or(Rollout::All, Rollout::Canary);
+    check_spec(name, spec)?;
     if spec.is_gateway() && (rollout != Rollout::All || !labels.is_empty()) {
         let detail =
             format!("{name} is a gateway, and runs on every node: omit --canary and --require-label");
@@ -137,16 +132,13 @@ pub async fn deploy(
     let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;
     let component = timeout_at(deadline, server.guests.bytes(&spec.component)).await;
     let component = component.map_err(|_| timed_out_locally(server))?;
-    if let Ok(bytes) = &component {
-        let declared = DeclaredSettings::from_component(bytes);
-        declared.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?.apply(&mut spec);
-    }
-    let component = component.map(drop);
     let view = server.cluster.view();
     let current = view.workloads.get(name);
-    if function == FunctionChoice::Inherited && !spec.is_gateway() {
-        spec.shard_function = usage::current_placement(&view, name).and_then(|now| now.shard_function);
-    }
+    let bytes = component.as_deref().unwrap_or_default();
+    let ResolvedDeploy { mut spec, labels, notes: inherited_notes } =
+        inheritance::resolve(server, &view, name, manifest, bytes).await?;
+    let component = component.map(drop);
+    let requested_history = spec.history_seconds;
     spec.history_seconds = history::resolve(server, name, &spec, rollout)?;
     let no_labels = Labels::new();
     let has_labels = *view.required_labels.get(name).unwrap_or(&no_labels) == labels;
@@ -155,7 +147,11 @@ pub async fn deploy(
         check_canary_rules(name, current.map(|current| &**current), &spec, rollout)?;
     }
     activation::check(server, authorization, &view, name, &spec, &labels).await?;
-    labels::check_satisfiable(&view, name, &labels)?;
+    if rollout == Rollout::All {
+        labels::check_satisfiable(&view, name, &labels)?;
+    }
+    let requested = WorkloadSpec { history_seconds: requested_history, ..spec.clone() };
+    consent.check_change(&view, name, GuardedChange::Activate(&requested))?;
     let base = current.map_or(0, |current| current.activation);
     let ValidationReport { confirmed_by, mut notes } = validate_until(server, name, &spec, deadline).await?;
     if view.fences.covers(name) {
@@ -166,16 +162,12 @@ pub async fn deploy(
     }
     // Validation reports a missing component better. This is for one that has arrived since.
     component.map_err(|error| Problem::new(Code::DeployConflict, format!("{error}: deploy again")))?;
-    if let (FunctionChoice::Inherited, Some(digest)) = (function, spec.shard_function) {
-        notes.push(format!(
-            "{name} keeps its shard function {digest}. To use the built-in one, pass --shard-function built-in"
-        ));
-    }
+    notes.extend(inherited_notes);
     // The control log accepts the deploy only if this version is still current.
     let diff = current.map(|current| diff_versions(&view, current, &spec, rollout, &labels));
     if let Some(version) = identical_version {
         confirm_unchanged(server, authorization, name, version, base).await?;
-        return Ok(DeployOutcome { version, is_unchanged: true, confirmed_by, diff, notes });
+        return Ok(DeployOutcome { version, is_unchanged: true, confirmed_by, labels, diff, notes });
     }
 
     notes.extend(gateway::notes(&view, name, &spec));
@@ -184,7 +176,7 @@ pub async fn deploy(
         notes.extend(removed_methods::warnings(server, current, &spec).await);
     }
     let command = match rollout {
-        Rollout::All => ControlCommand::deploy(name.to_owned(), spec.clone(), base, labels),
+        Rollout::All => ControlCommand::deploy(name.to_owned(), spec.clone(), base, labels.clone()),
         Rollout::Canary(share) => {
             let change = VersionChange::Canary { spec: Box::new(spec.clone()), share };
             ControlCommand::ChangeVersion(ChangeVersion { name: name.to_owned(), base, change })
@@ -194,7 +186,7 @@ pub async fn deploy(
     notes.extend(receipt.notes);
     match receipt.entry.outcome {
         ControlOutcome::Deployed { version } => {
-            Ok(DeployOutcome { version, is_unchanged: false, confirmed_by, diff, notes })
+            Ok(DeployOutcome { version, is_unchanged: false, confirmed_by, labels, diff, notes })
         }
         other => Err(Problem::new(
             Code::Internal,

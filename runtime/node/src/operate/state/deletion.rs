@@ -1,5 +1,5 @@
 //! Permanently deletes a workload's state. One control log entry makes the state invisible everywhere at once
-//! ([`Erasures`]). The invisible rows are removed afterwards.
+//! ([`Erasures`](shardloom_control::Erasures)). The invisible rows are removed afterwards.
 //!
 //! The requester waits until the rows are gone. If it is interrupted, each shard owner removes them on its
 //! own a little later.
@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use shardloom_control::{Erasures, workload_of_namespace};
+use shardloom_control::workload_of_namespace;
 use shardloom_protocol::peer::{DeletionProgress, rpc};
 use shardloom_sharding::ids::ShardId;
 use shardloom_transport::TrafficClass;
@@ -26,7 +26,7 @@ const REPLY_TIMEOUT: Duration = Duration::from_secs(15);
 /// Interval between scans for leftover rows.
 const LEFTOVER_SCAN_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Makes all shard owners remove the state that `name` had before control log index `deletion_index`. Returns
+/// Makes all shard owners remove the rows of `name` that the entry `deletion_index` has discarded. Returns
 /// the number of rows removed.
 ///
 /// Fails with `not-confirmed` if rows remain. Those rows are invisible.
@@ -79,7 +79,7 @@ pub async fn remove(server: &NodeServer, name: &str, deletion_index: u64) -> Res
     }
 }
 
-/// Removes the state that `name` had before index `deletion_index` from the shards that this node serves, for
+/// Removes the rows of `name` that the entry `deletion_index` has discarded from the shards that this node serves, for
 /// at most one time slice. After an error, some rows may have been removed.
 pub async fn remove_local(
     server: &NodeServer,
@@ -87,9 +87,9 @@ pub async fn remove_local(
     deletion_index: u64,
 ) -> Result<DeletionProgress, String> {
     let deadline = Instant::now() + TIME_SLICE_MAX;
-    let view = server.cluster.view_when(|view| view.erasures.last(name) >= deletion_index, deadline).await;
+    let view = server.cluster.view_when(|view| view.applied >= deletion_index, deadline).await;
     let mut progress = DeletionProgress::default();
-    if view.erasures.last(name) < deletion_index {
+    if view.applied < deletion_index {
         return Ok(progress);
     }
     for shard in view.map.shards() {
@@ -97,11 +97,11 @@ pub async fn remove_local(
             break;
         }
         let Some(mut namespaces) = namespaces(server, shard) else { continue };
-        namespaces.retain(|namespace| {
-            workload_of_namespace(namespace) == name && is_deleted(&view.erasures, namespace)
-        });
         // A wrong recorded size may make the namespace look empty.
         namespaces.insert(name.to_owned());
+        namespaces.retain(|namespace| {
+            workload_of_namespace(namespace) == name && view.restores.is_discarded(&view.erasures, namespace)
+        });
         let mut is_complete = true;
         for namespace in namespaces {
             let EraseProgress { rows, is_complete: is_cleared } =
@@ -142,13 +142,15 @@ impl LeftoverNamespaces {
     /// may still be waiting for it and counting the rows.
     pub async fn remove(&mut self, server: &NodeServer, age: Duration) {
         let view = server.cluster.view();
-        if view.erasures.is_empty() {
+        if view.erasures.is_empty() && view.restores.staging.aborted.is_empty() {
             return;
         }
         let (now, mut first_seen_times) = (Instant::now(), BTreeMap::new());
         for shard in view.map.shards() {
             let present = namespaces(server, shard).unwrap_or_default();
-            for namespace in present.into_iter().filter(|namespace| is_deleted(&view.erasures, namespace)) {
+            for namespace in
+                present.into_iter().filter(|namespace| view.restores.is_discarded(&view.erasures, namespace))
+            {
                 let first_seen_at = self.0.get(&namespace).copied().unwrap_or(now);
                 if now.duration_since(first_seen_at) >= age
                     && let Err(reason) = erase_shard(server, shard, &namespace, |_| Ok(())).await
@@ -159,38 +161,5 @@ impl LeftoverNamespaces {
             }
         }
         self.0 = first_seen_times;
-    }
-}
-
-/// Returns whether a namespace predates the last deletion of its workload's state. `erasures` may be stale: a
-/// namespace created by a later restore or deletion has no owner in it either, but holds live rows.
-fn is_deleted(erasures: &Erasures, namespace: &str) -> bool {
-    created_at(namespace) < erasures.last(workload_of_namespace(namespace))
-}
-
-/// Returns the index of the entry that created a namespace, or 0 for a workload's first namespace.
-fn created_at(namespace: &str) -> u64 {
-    let suffix = namespace.get(workload_of_namespace(namespace).len() + 1..);
-    suffix.and_then(|index| index.parse().ok()).unwrap_or(0)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn stale_view_deletes_only_older_namespaces() {
-        let mut views = vec![Erasures::default()];
-        for index in [7, 12, 100] {
-            let mut next = views.last().unwrap().clone();
-            next.erase("w".into(), index);
-            views.push(next);
-        }
-        for (seen, view) in views.iter().enumerate() {
-            for (created, later) in views.iter().enumerate() {
-                assert_eq!(is_deleted(view, &later.namespace("w")), created < seen, "{seen} {created}");
-            }
-            assert!(!is_deleted(view, "other"));
-        }
     }
 }

@@ -7,10 +7,11 @@ use std::time::UNIX_EPOCH;
 use anyhow::ensure;
 use shardloom::operate::weigh::WeigherChoice;
 use shardloom_backup::manifest::BackupManifest;
+use shardloom_cli::damaged_components::omit_damaged;
 use shardloom_cluster::salvage::SalvagedNode;
 use shardloom_control::{ControlState, Erasures, Setting};
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::{SavedVersion, SavedWorkloadState};
+use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::report::Report;
 
@@ -32,7 +33,14 @@ impl Metadata {
             erasures: control.map(|control| control.erasures.clone()).unwrap_or_default(),
             components: data.join("components"),
         };
-        for namespace in &report.namespaces {
+        // A restore fills a namespace before it takes effect, and may never do so.
+        let is_staged = |namespace: &&String| {
+            control.is_some_and(|ControlState { restores, erasures, .. }| {
+                restores.is_discarded(erasures, namespace)
+                    || (node.is_control_complete && restores.staged().is_some())
+            })
+        };
+        for namespace in report.namespaces.iter().filter(|namespace| !is_staged(namespace)) {
             metadata.erasures.infer_from(namespace);
         }
         // An outdated control state could bring back a version without its access restrictions.
@@ -51,7 +59,9 @@ impl Metadata {
     }
 
     fn add_workloads(&mut self, control: &ControlState, warnings: &mut Vec<String>) {
-        for name in control.restores.under_way.iter().flat_map(|restore| restore.names.keys()) {
+        let is_staged = control.restores.staged().is_some();
+        let unfinished = control.restores.under_way.iter().filter(|_| !is_staged);
+        for name in unfinished.flat_map(|restore| restore.names.keys()) {
             warnings.push(format!(
                 "{name} was being restored, so it is incomplete and undeployed: repeat that restore"
             ));
@@ -62,23 +72,13 @@ impl Metadata {
             if !secrets.is_empty() {
                 self.manifest.secrets.insert(name.clone(), secrets);
             }
-            let SavedWorkloadState::Deployed(workload) = saved else { continue };
-            let is_intact = |SavedVersion { spec, .. }: &SavedVersion| {
-                spec.shard_function
-                    .iter()
-                    .chain([&spec.component])
-                    .all(|digest| self.component(digest).is_ok())
-            };
-            if control.restores.holds(name) {
-                *saved = workload.undeployed();
-            } else if workload.running().all(is_intact) {
-                for lost in workload.versions.extract_if(.., |version| !is_intact(version)) {
-                    warnings.push(format!("old version {} of {name} has a damaged component", lost.version));
-                }
-            } else {
-                warnings.push(format!("a component of {name} is damaged: deploy it again after the restore"));
+            if let SavedWorkloadState::Deployed(workload) = saved
+                && control.restores.holds(name)
+            {
                 *saved = workload.undeployed();
             }
+            let losses = omit_damaged(saved, |digest| self.component(digest).is_ok());
+            warnings.extend(losses.iter().map(|loss| loss.describe(name)));
         }
         self.manifest.add_workloads(names);
     }

@@ -4,6 +4,8 @@ mod access;
 mod deploys;
 mod failures;
 mod files;
+mod guard;
+mod workers;
 
 use std::time::Duration;
 

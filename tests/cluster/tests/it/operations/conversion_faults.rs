@@ -6,7 +6,10 @@ use shardloom_harness::cluster::Cluster;
 use shardloom_harness::until;
 
 use super::stepped::{DEADLINE, SteppedCommand};
-use super::{directory, expect_value, hold, operation_id, release, run_suggested_commands, with_shop};
+use super::{
+    directory, expect_value, hold, operation_id, release, run_suggested_commands, running_operations,
+    with_shop,
+};
 use crate::backup::{back_up, check_cli_fails};
 
 /// The first request after the command has created its directory.
@@ -86,7 +89,7 @@ fn advice_to_change_patterns_keeps_the_state() {
             let convert = |path: &str| cluster.cli_output(&["to-objects", "shop", path, "--row", "{key}"]);
             let stderr = String::from_utf8(convert(&path)?.stderr)?;
             if let Some((_, advice)) = stderr.split_once("To change") {
-                match stderr.contains("the only complete copy") {
+                match running_operations(cluster)?.iter().any(|operation| operation.replaces_state) {
                     true => while_replacing += 1,
                     false => while_reading += 1,
                 }

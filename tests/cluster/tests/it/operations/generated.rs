@@ -340,7 +340,7 @@ impl<'a> CommandSchedule<'a> {
             7..=9 => self.spawn_random_restore(),
             _ if has_objects => {
                 let key = self.random_key();
-                self.spawn(AdminCommand::Erase { key: key.to_owned() }, &["erase", name, key])
+                self.spawn(AdminCommand::Erase { key: key.to_owned() }, &["erase", name, key, "--if-exists"])
             }
             _ => {
                 let directory = self.new_directory();

@@ -2,6 +2,7 @@
 
 mod conversion_faults;
 mod generated;
+mod lost_command;
 mod model;
 mod stepped;
 
@@ -173,8 +174,8 @@ fn advice_recovers_from_a_lost_backup() {
             ensure!(stderr.contains("`shardloom restore --abort`"), "{stderr}");
 
             let id = operation_id(cluster, OperationType::Restore)?;
-            let advice =
-                format!("`shardloom operations abort {id}`, which leaves its workloads without state");
+            let effect = if selection.is_empty() { "leaves" } else { "returns" };
+            let advice = format!("`shardloom operations abort {id}`, which {effect} its workloads");
             check_cli_fails(cluster, &["operations", "resume", &id], &advice)?;
             std::fs::create_dir(&lost)?;
             check_cli_fails(cluster, &["operations", "resume", &id], &advice)?;
@@ -291,10 +292,11 @@ fn conversion_rejects_its_directory_before_the_prompt() {
 fn scripted_abort_does_not_suggest_resuming() {
     with_shop(|cluster| {
         let monday = back_up(cluster, "monday")?;
-        drop(hold(cluster, &["restore", &monday, "--workload", "shop"], RESTORE_ROWS)?);
+        cluster.cli(&["undeploy", "shop", "--delete-state"])?;
+        drop(hold(cluster, &["restore", &monday], RESTORE_ROWS)?);
         let id = operation_id(cluster, OperationType::Restore)?;
         let stderr = String::from_utf8(cluster.cli_output(&["operations", "abort", &id])?.stderr)?;
-        ensure!(stderr.contains("without state") && !stderr.contains("resume"), "{stderr}");
+        ensure!(stderr.contains("deletes the rows") && !stderr.contains("resume"), "{stderr}");
         Ok(())
     });
 }

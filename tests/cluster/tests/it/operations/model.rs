@@ -53,7 +53,11 @@ enum WorkloadPhase {
     Deleted,
     Converting(WorkloadSnapshot),
     WritingConverted(WorkloadSnapshot),
-    Restoring { directory: String },
+    /// `previous` is the state to which an abort returns.
+    Restoring {
+        directory: String,
+        previous: Option<WorkloadSnapshot>,
+    },
 }
 
 /// The model's record of one run of a command.
@@ -176,7 +180,8 @@ impl WorkloadModel {
                 bail!("{:?} may not change {:?} to {observation:?}", runs[actor], self.phase);
             };
             completed = match (&self.phase, &next) {
-                (WorkloadPhase::Restoring { directory }, WorkloadPhase::Serving(_)) => {
+                _ if matches!(runs[actor].command, AdminCommand::Abort { .. }) => None,
+                (WorkloadPhase::Restoring { directory, .. }, WorkloadPhase::Serving(_)) => {
                     Some(AdminCommand::Restore { directory: directory.clone() })
                 }
                 (WorkloadPhase::WritingConverted(_), WorkloadPhase::Serving(_)) => {
@@ -224,9 +229,10 @@ impl WorkloadModel {
                     AdminCommand::Restore { directory },
                     WorkloadPhase::Serving(_) | WorkloadPhase::Deleted,
                     Observation::Restoring,
-                ) if is_first && !run.is_fulfilled => {
-                    Some(WorkloadPhase::Restoring { directory: directory.clone() })
-                }
+                ) if is_first && !run.is_fulfilled => Some(WorkloadPhase::Restoring {
+                    directory: directory.clone(),
+                    previous: self.serving().cloned(),
+                }),
                 (AdminCommand::ToObjects, WorkloadPhase::Serving(old), Observation::Converting)
                     if is_first =>
                 {
@@ -237,7 +243,7 @@ impl WorkloadModel {
                 }
                 (
                     AdminCommand::Abort { lock },
-                    WorkloadPhase::Restoring { .. } | WorkloadPhase::WritingConverted(_),
+                    WorkloadPhase::Restoring { previous: None, .. },
                     Observation::Deleted,
                 ) if *lock == Some(self.locks) => Some(WorkloadPhase::Deleted),
                 _ => None,
@@ -261,14 +267,17 @@ impl WorkloadModel {
             }
             (
                 AdminCommand::Restore { directory },
-                WorkloadPhase::Restoring { directory: restoring_directory },
+                WorkloadPhase::Restoring { directory: restoring_directory, .. },
             ) => directory == restoring_directory && self.backup_may_contain(directory, new),
             (AdminCommand::ToObjects, WorkloadPhase::WritingConverted(old)) => {
                 *new == WorkloadSnapshot { has_objects: true, ..old.clone() }
             }
-            (AdminCommand::Abort { lock }, WorkloadPhase::Converting(old)) => {
-                *lock == Some(self.locks) && new == old
-            }
+            (
+                AdminCommand::Abort { lock },
+                WorkloadPhase::Converting(old)
+                | WorkloadPhase::WritingConverted(old)
+                | WorkloadPhase::Restoring { previous: Some(old), .. },
+            ) => *lock == Some(self.locks) && new == old,
             _ => false,
         };
         is_allowed.then(|| WorkloadPhase::Serving(new.clone()))

@@ -162,7 +162,7 @@ fn state_summarizes_pages(cluster: &Cluster) -> Result<()> {
         let parts = ["Ada", "tea", &format!("{} bytes in {pages} page(s)", pages * 4096)];
         ensure!(table.lines().count() == 4 && parts.iter().all(|part| table.contains(part)), "{table}");
     }
-    let first: Value = serde_json::from_str(&state(&["--json"])?)?;
+    let first: Value = serde_json::from_str(&state(&["--json", "--page"])?)?;
     let second: Value =
         serde_json::from_str(&state(&["--json", "--after", first["next"].as_str().context("no cursor")?])?)?;
     let rows = [&first, &second].into_iter().filter_map(|page| page["rows"].as_array()).flatten();

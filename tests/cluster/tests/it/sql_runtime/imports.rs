@@ -93,3 +93,32 @@ fn csv_cells_are_never_changed() {
         check_past(cluster, "ada", &[], "SELECT * FROM people", rows)
     });
 }
+
+#[test]
+fn csv_numbers_are_unambiguous_and_exports_import_unchanged() {
+    with_cluster(options(1), |cluster| {
+        deploy(cluster, &[], &[])?;
+        for (table, text, cause, flag, rows) in [
+            ("stock", "a;n\nx;1.250\ny;980\n", "may mean 1250", "--number-column=n", json!([[1.25], [980]])),
+            (
+                "releases",
+                "a,n\nx,1.1\ny,1.10\n",
+                "become equal",
+                "--text-column=n",
+                json!([["1.1"], ["1.10"]]),
+            ),
+        ] {
+            let import =
+                ["sql", "w", "ada", "--import", &write_file(cluster, &format!("{table}.csv"), text)?];
+            check_fails(cluster, &import, cause)?;
+            cluster.cli(&[&import[..], &[flag]].concat())?;
+            check_past(cluster, "ada", &[], &format!("SELECT n FROM {table}"), rows)?;
+        }
+
+        let select = "SELECT '+4930' AS a, 'a;=1+1' AS b, '12' AS c, '' AS d, -3 AS e, 0.5 AS f";
+        let csv = cluster.cli(&["sql", "w", "ada", select, "--csv"])?;
+        ensure!(csv.ends_with("\n\"'+4930\",\"a;=1+1\",\"12\",\"\",-3,0.5\n"), "{csv}");
+        cluster.cli(&["sql", "w", "ada", "--import", &write_file(cluster, "copy.csv", csv)?])?;
+        check_past(cluster, "ada", &[], "SELECT * FROM copy", json!([["+4930", "a;=1+1", "12", "", -3, 0.5]]))
+    });
+}

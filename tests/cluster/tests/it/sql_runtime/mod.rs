@@ -3,6 +3,8 @@
 mod history;
 mod imports;
 mod largest_call;
+mod pending_migrations;
+mod repairs;
 mod tenants;
 mod versions;
 

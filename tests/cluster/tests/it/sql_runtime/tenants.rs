@@ -28,7 +28,7 @@ fn build(cluster: &Cluster, scripts: &[&str]) -> Result<String> {
     write_file(cluster, "build.wasm", [&guest[..], &header, section.as_bytes()].concat())
 }
 
-fn release(cluster: &Cluster, scripts: &[&str]) -> Result<String> {
+pub(super) fn release(cluster: &Cluster, scripts: &[&str]) -> Result<String> {
     let config = Vec::from_iter(
         (1..).zip(scripts).map(|(number, script)| format!("--config=migration.step-{number}={script}")),
     );
@@ -79,12 +79,15 @@ fn dry_run_names_the_failures_and_rollout_completes() {
         ensure!(check_fails(cluster, &query, "2 of 31")?.is_empty());
 
         for key in ["t01", "t21"] {
-            cluster.cli(&["sql", "w", key, "--write", "DELETE FROM t WHERE id = 2"])?;
+            cluster.cli(&["sql", "w", key, "--skip-migrations", "--write", "DELETE FROM t WHERE id = 2"])?;
         }
         cluster.kill(2)?;
         ensure!(cli_json(cluster, &["migrate", "w"])?["succeeded"] == 2);
         let csv = cluster.cli(&query)?;
-        ensure!(csv.starts_with("_key,data\nt00,'=1\n") && csv.lines().count() == 31, "{csv}");
+        ensure!(
+            csv.starts_with("\"_key\",\"data\"\n\"t00\",\"'=1\"\n") && csv.lines().count() == 31,
+            "{csv}"
+        );
 
         check_fails(cluster, &["sql", "w", "t00", "--mark-applied=3"], "has only 2")?;
         cluster.cli(&["sql", "w", "new", "--import", &write_file(cluster, "t.csv", "data\n7\n")?])?;

@@ -148,7 +148,8 @@ impl Bench {
             let name = if self.path.is_some() { "GET" } else { "" };
             self.method.push(WeightedMethod { name: name.to_owned(), weight: 1 });
         }
-        let requests = self.requests()?;
+        // This reports a mistake before any request is sent.
+        self.requests()?;
         let seed = match self.seed {
             Some(seed) => seed,
             None => u64::from(getrandom::u32().context("cannot generate a random seed; pass --seed")?),
@@ -159,6 +160,9 @@ impl Bench {
         if let Some(warning) = &cluster.warning {
             output::print_stderr(format!("shardloom: {warning}"));
         }
+        let cluster_id = client.servers().first().and_then(|server| client.cluster_for(server));
+        self.header.extend(cluster_id.map(|id| format!("{}: {id}", shardloom_api::calls::CLUSTER_HEADER)));
+        let requests = self.requests()?;
         let nodes = NodePool::new(&cluster.nodes, trust(&client, global)?)?;
         let owners = self.owners(&cluster, &nodes, &requests);
         let load = LoadGenerator {

@@ -1,6 +1,6 @@
 //! Reads everything that a backup holds besides the shards' rows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, ensure};
 use sha2::{Digest as _, Sha256};
@@ -13,21 +13,51 @@ use shardloom_protocol::saved::SavedWorkloadState;
 
 use super::target::BackupTarget;
 use crate::client::{Client, ClientError};
-use crate::progress;
+use crate::damaged_components::{ComponentLoss, omit_damaged};
 use crate::shard_work::PART_IDLE_TIMEOUT;
+use crate::{output, progress};
 
-/// Adds the cluster's metadata to a manifest, and saves the components.
+/// Adds the cluster's metadata to a manifest, and saves the components. A component that no node has intact is
+/// omitted, except from `overrides`, whose caller depends on them.
 pub(super) fn save(
     client: &Client,
     target: &dyn BackupTarget,
     manifest: &mut BackupManifest,
-    names: BTreeMap<String, SavedWorkloadState>,
+    mut names: BTreeMap<String, SavedWorkloadState>,
+    overrides: &BTreeMap<String, SavedWorkloadState>,
 ) -> anyhow::Result<()> {
+    names.extend(overrides.clone());
     manifest.secrets = secret_names(client, names.keys())?;
-    manifest.add_workloads(names);
     add_weigher(client, manifest)?;
     manifest.settings = settings(client)?;
-    save_components(client, target, manifest)
+
+    let mut intended = manifest.clone();
+    intended.add_workloads(names.clone());
+    let digests = [intended.required_components(), intended.optional_components()].concat();
+    let files = save_components(client, target, digests)?;
+    let saved_digests = BTreeSet::from_iter(files.iter().map(|file| file.sha256));
+    for (name, saved) in &mut names {
+        for loss in omit_damaged(saved, |digest| saved_digests.contains(digest)) {
+            match loss {
+                ComponentLoss::OldVersion(_) => {
+                    output::print_stderr(format!("shardloom: {}, and is not saved", loss.describe(name)));
+                }
+                ComponentLoss::Deployment => {
+                    ensure!(
+                        !overrides.contains_key(name),
+                        "a component of {name} is damaged: deploy it again"
+                    );
+                    manifest.salvage_warnings.push(loss.describe(name));
+                }
+            }
+        }
+    }
+    if manifest.weigher.take_if(|digest| !saved_digests.contains(digest)).is_some() {
+        manifest.salvage_warnings.push("the weigher is damaged: set it again after the restore".to_owned());
+    }
+    manifest.add_workloads(names);
+    manifest.components = files;
+    Ok(())
 }
 
 /// Returns the names of each workload's secrets.
@@ -66,28 +96,24 @@ fn settings(client: &Client) -> anyhow::Result<BTreeMap<String, String>> {
     Ok(set.map(|setting| (setting.name, setting.text)).collect())
 }
 
+/// Skips the components that no node has intact.
 fn save_components(
     client: &Client,
     target: &dyn BackupTarget,
-    manifest: &mut BackupManifest,
-) -> anyhow::Result<()> {
-    let (required_digests, optional) = (manifest.required_components(), manifest.optional_components());
-    let bar = progress::count("components saved", (required_digests.len() + optional.len()) as u64);
-    for component in required_digests {
-        manifest.components.push(save_component(client, target, component)?);
-        bar.inc(1);
-    }
-    for component in optional {
+    digests: Vec<Digest>,
+) -> anyhow::Result<Vec<FileEntry>> {
+    let bar = progress::count("components saved", digests.len() as u64);
+    let mut files = Vec::new();
+    for component in digests {
         match save_component(client, target, component) {
-            Ok(saved) => manifest.components.push(saved),
-            // No deployed workload needs this component, so the nodes may have removed it.
+            Ok(saved) => files.push(saved),
             Err(error) if is_not_found(&error) => {}
             Err(error) => return Err(error),
         }
         bar.inc(1);
     }
     bar.finish_and_clear();
-    Ok(())
+    Ok(files)
 }
 
 fn is_not_found(error: &anyhow::Error) -> bool {

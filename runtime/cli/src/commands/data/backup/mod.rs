@@ -77,7 +77,7 @@ pub struct Backup {
     /// Upload everything, and reuse no data of earlier backups in the bucket.
     #[arg(long)]
     full: bool,
-    /// Leave out unavailable shards instead of failing, for example to save the others before a repair.
+    /// Leave out unavailable shards and damaged components instead of failing, for example before a repair.
     ///
     /// A backup that lacks shards is marked as partial. It never displaces a complete backup, and a restore
     /// needs `--allow-partial`.
@@ -118,7 +118,17 @@ fn write_to_directory(
     let manifest = write_backup(client, directory, coverage, &BTreeMap::new())
         .context("the backup failed; repeat it with a new or empty directory. Cause")?;
     let (reply, text) = describe(directory, &manifest);
-    global.output().print(&reply, || text)
+    global.output().print(&reply, || text)?;
+    check_components(&manifest, coverage)
+}
+
+/// Fails after a backup that has all data but lacks a deployed component, unless `--partial` allows that.
+fn check_components(manifest: &BackupManifest, coverage: Coverage) -> anyhow::Result<()> {
+    ensure!(
+        manifest.salvage_warnings.is_empty() || coverage == Coverage::AvailableShards,
+        "the backup has all state, but lacks components that no node has intact. Deploy them again, or pass --partial"
+    );
+    Ok(())
 }
 
 fn write_to_bucket(
@@ -130,8 +140,8 @@ fn write_to_bucket(
     retention: Retention,
 ) -> anyhow::Result<()> {
     let upload = BucketUpload::start(bucket, mode)?;
-    let (mut reply, mut text) =
-        describe(&upload, &write_backup(client, &upload, coverage, &BTreeMap::new())?);
+    let manifest = write_backup(client, &upload, coverage, &BTreeMap::new())?;
+    let (mut reply, mut text) = describe(&upload, &manifest);
     let (id, reused) = (upload.id(), upload.shards_reused());
     reply["id"] = json!(id);
     reply["shards_reused"] = json!(reused);
@@ -140,13 +150,17 @@ fn write_to_bucket(
     text += &format!("\nsent {}; {reused} shard(s) were unchanged", HumanBytes(bucket.traffic.sent()));
     let job =
         PruneJob { retention, all_clusters: false, abandoned_after: ABANDONED_AFTER.into(), dry_run: false };
-    let pruned = retention.is_set().then(|| buckets::prune(bucket, &job)).transpose();
+    // An older backup may have the only intact copy of a component.
+    let pruned = (retention.is_set() && manifest.salvage_warnings.is_empty())
+        .then(|| buckets::prune(bucket, &job))
+        .transpose();
     if let Ok(Some(report)) = &pruned {
         reply["pruned"] = json!(report);
         text += &format!("\n{}", buckets::format_prune_report(report));
     }
     global.output().print(&reply, || text)?;
-    pruned.map(drop).context("the backup is complete, but pruning failed")
+    pruned.context("the backup is complete, but pruning failed")?;
+    check_components(&manifest, coverage)
 }
 
 /// Returns the result of a backup as JSON and as text.
@@ -162,6 +176,7 @@ fn describe(target: &dyn BackupTarget, manifest: &BackupManifest) -> (Value, Str
         "undeployed": manifest.undeployed.len(),
         "bytes": bytes,
         "missing_shards": manifest.missing_shards,
+        "losses": manifest.salvage_warnings,
     });
     let saved = manifest.shards.len() - manifest.missing_shards.len();
     let mut text = format!(
@@ -171,6 +186,7 @@ fn describe(target: &dyn BackupTarget, manifest: &BackupManifest) -> (Value, Str
     if manifest.is_partial() {
         text += &format!("\nthe backup is {}", describe_partial(&manifest.missing_shards));
     }
+    text.extend(manifest.salvage_warnings.iter().map(|loss| format!("\n{loss}")));
     (reply, text)
 }
 
@@ -241,16 +257,15 @@ pub(crate) fn write_backup(
             manifest.finished_at_unix_ms = Some(shardloom_api::calendar::now_unix_ms());
             // Read the metadata after the shards: a component must be able to read state written by earlier
             // versions, but not by later ones.
-            let mut names = workload_metadata(client)?;
+            let names = workload_metadata(client)?;
             if !guard.is_intact()? {
                 return Ok(None);
             }
             if !manifest.fences.is_empty() {
                 manifest.fences.retain_held(&client.read(&STATUS)?.value.fences);
             }
-            names.extend(overrides.clone());
             manifest.shards = target.remove_delivered(manifest.shards)?;
-            metadata::save(client, target, &mut manifest, names)?;
+            metadata::save(client, target, &mut manifest, names, overrides)?;
             target.finish(&manifest)?;
             Ok(Some(manifest))
         })?;

@@ -15,7 +15,7 @@ pub(super) mod spool;
 pub(super) mod steps;
 mod versions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use anyhow::{Context, bail, ensure};
@@ -32,8 +32,8 @@ use super::backup::describe_partial;
 use crate::client::Client;
 use crate::commands::durable_objects;
 use crate::global::Global;
-use crate::prompt::PromptMode;
-use crate::{access_changes, operation_client, output};
+use crate::prompt::{PromptMode, require_consent};
+use crate::{operation_client, output};
 use full::RestoreJob;
 use past::{PastFlags, undo_hint};
 use reshard::FunctionOverride;
@@ -59,7 +59,8 @@ const PAUSED_UNTIL_DEPLOYED: &str =
 ///
 /// `--workload` replaces the state and versions of one workload, and `--key` replaces the state of one
 /// object. The rest of the cluster keeps serving. Writes made to that workload or object since the backup are
-/// lost, so take a new backup first.
+/// lost, so take a new backup first. The workload keeps its old state until the new one is complete, and keeps its
+/// access rules in addition to those in the backup.
 ///
 /// Without a backup, `--at`, `--before-version` or `--point` rewinds the values, database and timers of one
 /// object. The command prints the restore point that undoes the rewind.
@@ -279,16 +280,18 @@ impl Restore {
         let name_list = Vec::from_iter(names.keys().map(String::as_str)).join(", ");
         let has_versions = names.values().any(|saved| matches!(saved, SavedWorkloadState::Deployed(_)));
         let versions = if has_versions { " and versions" } else { "" };
-        let access_changes = access_changes(client, &names)?;
-        for change in &access_changes {
-            output::print_stderr(format!("shardloom: warning: {change}"));
-        }
-        for other in message_peers(client, &names)? {
-            output::print_stderr(format!(
-                "shardloom: warning: {other} can exchange messages with {name_list}, but is not restored. If the \
-                 restore moves objects, or is from another cluster, messages in flight between them can be \
-                 reordered, repeated or lost. To avoid that, add --workload {other}"
-            ));
+        let peers = message_peers(client, &names)?;
+        let moves_objects = !reshard::changed_functions(client, &names)?.is_empty();
+        let status = client.read(&STATUS)?.value;
+        if !peers.is_empty() && (moves_objects || backup.manifest.cluster != status.cluster_id) {
+            let risk = format!(
+                "{} can exchange messages with {name_list}, but would not be restored. The restore moves objects or \
+                 is from another cluster, so messages in flight between them can be reordered, repeated or lost. \
+                 To avoid that, add --workload {}",
+                peers.join(", "),
+                peers.join(" --workload ")
+            );
+            require_consent(self.yes, &risk)?;
         }
         let deployed = client.read(&shardloom_api::workloads::LIST)?.value;
         for workload in deployed.iter().filter(|workload| names.contains_key(&workload.name)) {
@@ -311,13 +314,12 @@ impl Restore {
                  name the restored function, or none"
             ));
         }
-        self.confirm(&format!("The state{versions} of {name_list}"), backup, &client.read(&STATUS)?.value)?;
+        self.confirm(&format!("The state{versions} of {name_list}"), backup, &status)?;
         let rows = partial::restore(client, backup, &names, invocation)?;
         let follow_up = backup.follow_up(client, &names);
         let reply = json!({
             "directory": backup.location.display().to_string(),
             "from_cluster_id": backup.manifest.cluster,
-            "access_changes": access_changes,
             "names": Vec::from_iter(names.keys()),
             "rows": rows,
             "paused": follow_up.paused,
@@ -425,22 +427,6 @@ fn warn_of_omitted(omitted_versions: BTreeMap<String, Vec<u64>>) {
              holds at most 2 MiB of settings. You cannot roll back to them"
         ));
     }
-}
-
-/// Describes each access restriction of a deployed workload that its restored versions lack.
-fn access_changes(
-    client: &Client,
-    names: &BTreeMap<String, SavedWorkloadState>,
-) -> anyhow::Result<BTreeSet<String>> {
-    let mut changes = BTreeSet::new();
-    for deployed in client.read(&shardloom_api::workloads::LIST)?.value {
-        let (name, current) = (&deployed.name, &deployed.spec);
-        let Some(SavedWorkloadState::Deployed(restored_workload)) = names.get(name) else { continue };
-        for spec in restored_workload.running().map(|version| &version.spec) {
-            changes.extend(access_changes::describe("the restore", name, current, spec));
-        }
-    }
-    Ok(changes)
 }
 
 /// Returns the deployed workloads outside the restore that may send to, or receive from, one inside it.

@@ -157,19 +157,13 @@ fn fetch_progress(
     restore: u64,
     names: &BTreeMap<String, Kept>,
 ) -> anyhow::Result<RestoreProgress> {
-    // A restore's first entry creates its namespaces, and aborting it replaces them.
-    let owns_namespaces = || -> anyhow::Result<bool> {
-        let deletions = client.read(&DELETIONS)?.value;
-        Ok(names.keys().all(|name| deletions.get(name) == Some(&restore)))
-    };
-    // Check beforehand too, because a node that has not applied the first entry also shows no restore.
-    let has_started = owns_namespaces()?;
     if client.read(&SHOW)?.value.under_way.is_some_and(|running| running.restore == restore) {
         return Ok(RestoreProgress::Running);
     }
-    Ok(if has_started && owns_namespaces()? {
-        RestoreProgress::Completed
-    } else {
-        RestoreProgress::Superseded
+    // A restore's last entry switches to the namespaces that have its number.
+    let deletions = client.read(&DELETIONS)?.value;
+    Ok(match names.keys().all(|name| deletions.get(name) == Some(&restore)) {
+        true => RestoreProgress::Completed,
+        false => RestoreProgress::Superseded,
     })
 }

@@ -195,9 +195,10 @@ impl PastObject<'_> {
 pub(crate) fn undo_hint(workload: &str, key: &str, point: Option<u64>) -> String {
     point.map_or_else(String::new, |point| {
         format!(
-            "to undo this and all later writes: shardloom restore --workload {} --key={} --point {point}\n",
+            "to undo this and all later writes: shardloom restore --workload {} --key={} --point {point}{}\n",
             quote(workload),
-            quote(key)
+            quote(key),
+            crate::hints::target_flags()
         )
     })
 }

@@ -58,9 +58,6 @@ impl ObjectSelector<'_> {
 pub(super) fn function_of(saved: &SavedWorkloadState) -> Option<Digest> {
     match saved {
         SavedWorkloadState::Deployed(workload) => function_of(&workload.undeployed()),
-        SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains) => {
-            remains.shard_function
-        }
-        SavedWorkloadState::Rows => None,
+        _ => saved.remains()?.shard_function,
     }
 }

@@ -243,8 +243,7 @@ pub(super) fn explain_incomplete(error: anyhow::Error) -> anyhow::Error {
     }
     error.context(
         "the restore is incomplete. To resume it, fix the cause and run the same command again. If the backup is \
-         lost, run `shardloom restore --abort`, which leaves the affected workloads without state, and restore \
-         another backup. Cause",
+         lost, run `shardloom restore --abort`, which deletes the rows that were restored so far. Cause",
     )
 }
 

@@ -1,5 +1,5 @@
-//! Advice for a conversion that cannot continue. It depends on the phase: after the cluster has deleted the
-//! original rows, only the backup has them.
+//! Advice for a conversion that cannot continue. If release 0.2.0 has started it, the cluster may have deleted
+//! the original rows, and only the backup has them.
 
 use shardloom_api::operations::{AdminOperation, OperationState};
 
@@ -13,7 +13,7 @@ impl ToObjects {
     pub(super) fn changed_patterns_advice(&self, operation: &AdminOperation) -> String {
         let (id, abort) = (operation.summary.id, abort_advice(operation));
         let options = Vec::from_iter(operation.options.iter().map(|option| quote(option))).join(" ");
-        let steps = match operation.replaces_state {
+        let steps = match operation.abort_deletes_state() {
             false => format!("To change them, run {abort}"),
             true => format!(
                 "Keep {}: it holds the only complete copy of the state. To change the patterns, run {abort}, \
@@ -32,7 +32,8 @@ impl ToObjects {
     pub(super) fn explain_failure(&self, client: &Client, id: u64, error: anyhow::Error) -> anyhow::Error {
         let (name, list) = (&self.name, operation_client::list(client).unwrap_or_default());
         let offline = format!("{name} stays offline until you run `shardloom operations resume {id}`");
-        let found = list.get(id).map(|operation| (operation.state, operation.replaces_state, operation));
+        let found =
+            list.get(id).map(|operation| (operation.state, operation.abort_deletes_state(), operation));
         error.context(match found {
             Some((OperationState::Running, false, operation)) => format!(
                 "{offline}. To cancel the conversion, or if files of the backup are lost, run {}. Cause",

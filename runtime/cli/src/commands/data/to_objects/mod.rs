@@ -1,7 +1,7 @@
 //! `shardloom to-objects`: converts a workload's state from shard scope to object scope.
 //!
-//! The workload is undeployed, backed up, and then restored on its own with its rows converted. The original
-//! state therefore remains in the backup.
+//! The workload is undeployed, backed up, and then restored on its own with its rows converted. The cluster
+//! keeps the original rows until the converted ones are complete.
 
 mod advice;
 mod row_mapper;
@@ -81,8 +81,8 @@ struct Conversion {
     plan: ConversionPlan,
     directory: BackupDir,
     operation: u64,
-    /// Whether an earlier run has deleted the original rows.
-    replaces_state: bool,
+    /// Whether an abort would leave the workload without state.
+    abort_deletes_state: bool,
 }
 
 /// The result of converting the rows of one shard, computed before anything changes.
@@ -108,7 +108,7 @@ impl ToObjects {
         known_operations: &OperationList,
     ) -> anyhow::Result<()> {
         let name = &self.name.clone();
-        let Conversion { plan, directory, operation, replaces_state } = match self
+        let Conversion { plan, directory, operation, abort_deletes_state } = match self
             .find_interrupted(known_operations)?
         {
             Some(conversion) => {
@@ -145,7 +145,7 @@ impl ToObjects {
         // Another backup at this path would replace the workload's state with the wrong rows.
         let backup = directory.ensure_in_place().and(backup);
         let backup = backup.map_err(|error| self.explain_failure(client, operation, error))?;
-        let (version, rows) = self.restore_converted(client, &backup, operation, replaces_state)?;
+        let (version, rows) = self.restore_converted(client, &backup, operation, abort_deletes_state)?;
         ConversionPlan::remove(&directory)?;
         let follow_up = backup.follow_up(client, &BTreeMap::from([(name.clone(), SavedWorkloadState::Rows)]));
         let path = self.directory.display();
@@ -153,13 +153,15 @@ impl ToObjects {
             Ok(()) => format!("The original state is backed up in {path}"),
             Err(_) => format!("The backup in {path} was moved or deleted. If it is lost, take a new one"),
         };
-        global.output().print(&json!({ "name": name, "version": version, "rows": rows, "paused": follow_up.paused }), || {
-            format!(
-                "converted {name} to object scope as version {version}. Use --state-scope object in future \
-                 deploys. {backup_note}{}",
-                follow_up.instructions()
-            )
-        })
+        global.output().print(
+            &json!({ "name": name, "version": version, "rows": rows, "paused": follow_up.paused }),
+            || {
+                format!(
+                    "converted {name} to object scope as version {version}. {backup_note}{}",
+                    follow_up.instructions()
+                )
+            },
+        )
     }
 
     /// Returns the conversion that an earlier run with this directory left unfinished. Fails if another
@@ -179,8 +181,7 @@ impl ToObjects {
             );
             bail!(
                 "{} is locked by operation {id} ({kind}), which this command cannot resume. Wait for \
-                 it to finish, or resume it with its own directory. Keep that directory: it may hold the \
-                 only complete copy of the state. {}",
+                 it to finish, or resume it with its own directory. {}",
                 self.name,
                 operation_client::lost_directory_advice(holder)
             );
@@ -189,7 +190,7 @@ impl ToObjects {
             plan,
             directory: BackupDir::lock(&self.directory)?,
             operation: holder.summary.id,
-            replaces_state: holder.replaces_state,
+            abort_deletes_state: holder.abort_deletes_state(),
         }))
     }
 
@@ -216,7 +217,7 @@ impl ToObjects {
             invocation,
         };
         match operation_client::start(client, &request) {
-            Ok(operation) => Ok(Conversion { plan, directory, operation, replaces_state: false }),
+            Ok(operation) => Ok(Conversion { plan, directory, operation, abort_deletes_state: false }),
             Err(error) => {
                 // After any other error the operation may be running, and needs its plan.
                 let is_rejected = matches!(error.downcast_ref(), Some(ClientError::Rejected { problem, .. })
@@ -258,9 +259,7 @@ impl ToObjects {
         PromptMode::detect(self.yes).guard(&format!(
             "{name} will be split into {objects} object(s), each with access to only its own rows. The \
              workload will be offline until the conversion completes. If this command is interrupted, or \
-             overlaps a restore or another conversion, it stays offline until you run the command again. Keep \
-             {} until the conversion completes: it may hold the only copy of the state.",
-            self.directory.display()
+             overlaps a restore or another conversion, it stays offline until you resume or abort the operation."
         ))
     }
 
@@ -334,7 +333,7 @@ impl ToObjects {
         client: &Client,
         backup: &VerifiedBackup,
         operation: u64,
-        replaces_state: bool,
+        abort_deletes_state: bool,
     ) -> anyhow::Result<(u64, u64)> {
         let name = &self.name;
         let Some(SavedWorkloadState::Deployed(mut saved_workload)) = backup.names().remove(name) else {
@@ -350,7 +349,7 @@ impl ToObjects {
         let names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(saved_workload))]);
         let spool = match mapper.convert(backup) {
             // A row that matches no pattern can be written between the check and the undeploy.
-            Err(error) if !replaces_state => {
+            Err(error) if !abort_deletes_state => {
                 operation_client::abort(client, operation)
                     .with_context(|| format!("{error:#}; aborting failed"))?;
                 return Err(

@@ -11,7 +11,6 @@ use wasm_encoder::{ComponentSection, CustomSection};
 
 use super::javascript;
 use super::tool::{run, tool};
-use crate::output;
 use crate::project::{PROJECT_FILE, Project};
 use crate::source::SourceFile;
 
@@ -24,9 +23,6 @@ pub(super) fn pack(directory: &Path, project: &Project) -> anyhow::Result<Option
     generate(directory, project)?;
     let site = read(&directory.join(assets), project.gateway.fallback.as_deref())
         .context("`assets` in [gateway]")?;
-    for name in ["_headers", "_redirects"].into_iter().filter(|name| site.files.contains_key(*name)) {
-        output::print_stderr(format!("note: the rules in {name} have no effect, and the file is public"));
-    }
     let mut section = Vec::new();
     CustomSection { name: SECTION.into(), data: postcard::to_stdvec(&site)?.into() }
         .append_to_component(&mut section);
@@ -71,6 +67,12 @@ pub(crate) fn list(root: &Path) -> anyhow::Result<Vec<SourceFile>> {
 fn read(root: &Path, fallback: Option<&str>) -> anyhow::Result<Site> {
     let files = list(root)?;
     ensure!(!files.is_empty(), "{} has no files", root.display());
+    for name in ["_headers", "_redirects"] {
+        ensure!(
+            !root.join(name).is_file(),
+            "the rules in {name} are not supported, and the file would become public; remove it, and apply them in a proxy"
+        );
+    }
     check_limits(&files)?;
     let mut site = Site::default();
     for SourceFile { path, .. } in &files {
@@ -173,6 +175,8 @@ mod tests {
         assert_fails(Some("dist/index.html"), "the fallback");
         fs::File::create(root.join("film.mp4")).unwrap().set_len(SITE_BYTES_MAX + 1).unwrap();
         assert_fails(None, "film.mp4");
+        fs::write(root.join("_headers"), "").unwrap();
+        assert_fails(None, "rules in _headers");
         std::os::unix::fs::symlink("..", root.join("up")).unwrap();
         assert_fails(None, "up is a symbolic link");
         fs::write(root.join(PROJECT_FILE), "").unwrap();

@@ -19,7 +19,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, bail};
 use clap::Args;
 use serde_json::json;
-use shardloom_host::{Inspection, inspect};
+use shardloom_host::{Inspection, SCOPE_SECTION, inspect};
+use wasm_encoder::{ComponentSection, CustomSection};
 
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
@@ -105,18 +106,25 @@ pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathB
     super::sdk::note_if_outdated(directory, project);
     let out = project.component_path(directory);
     let pending = PendingBuild::new(directory, project)?;
-    let inputs = compile_with_assets(directory, project, &out);
+    let inputs = compile_with_sections(directory, project, &out);
     let inputs = inputs.with_context(|| format!("building {} ({})", project.name, project.language))?;
     pending.finish(&out, &inputs)?;
     Ok(out)
 }
 
-fn compile_with_assets(directory: &Path, project: &Project, out: &Path) -> anyhow::Result<Vec<PathBuf>> {
-    let Some(section) = assets::pack(directory, project)? else { return compile(directory, project, out) };
-    // An interrupted build must not leave a component without its files.
+fn compile_with_sections(directory: &Path, project: &Project, out: &Path) -> anyhow::Result<Vec<PathBuf>> {
+    let mut sections = assets::pack(directory, project)?.unwrap_or_default();
+    if let Some(scope) = project.deploy.state_scope {
+        CustomSection { name: SCOPE_SECTION.into(), data: scope.to_string().into_bytes().into() }
+            .append_to_component(&mut sections);
+    }
+    if sections.is_empty() {
+        return compile(directory, project, out);
+    }
+    // An interrupted build must not leave a component without its files or its scope.
     let partial = directory.join(format!(".{}.wasm", project.name));
     let inputs = compile(directory, project, &partial)?;
-    std::fs::write(&partial, [std::fs::read(&partial)?, section].concat())?;
+    std::fs::write(&partial, [std::fs::read(&partial)?, sections].concat())?;
     std::fs::rename(partial, out)?;
     Ok(inputs)
 }

@@ -34,7 +34,7 @@ pub(crate) fn object_flags(flags: &DeployOptions) -> anyhow::Result<DeployOption
         ("--allow-missing-imports", "allow_missing_imports", flags.allow_missing_imports),
         ("--grant", "grants", !flags.grants.is_empty()),
         ("--history", "history", flags.history.is_some()),
-        ("--key-limit", "key_limits", !flags.key_limits.is_empty()),
+        ("--key-limit", "key_limits", flags.key_limits.is_some()),
         ("--limit", "limits", !flags.limits.is_empty()),
         ("--stream", "stream", flags.stream),
     ];

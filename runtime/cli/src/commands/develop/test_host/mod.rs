@@ -15,7 +15,8 @@ use std::path::{Path, PathBuf};
 use anyhow::Context;
 use clap::Args;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::workload::WorkloadSpec;
+use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use crate::project::{PROJECT_FILE, Project};
 use session::TestSession;
@@ -63,7 +64,11 @@ fn find_project(start: &Path) -> Option<PathBuf> {
 }
 
 fn load_workload(directory: &Path) -> anyhow::Result<ProjectWorkload> {
-    let Project { name, deploy, .. } = Project::open(directory)?;
+    let Project { name, mut deploy, .. } = Project::open(directory)?;
+    if deploy.key_from != Some(KeyFrom::None) {
+        // The default of a first deploy.
+        deploy.state_scope.get_or_insert(StateScope::Object);
+    }
     // No component runs here, so the digest is a placeholder.
     let spec = deploy.into_spec(Digest([0; 32]));
     Ok(ProjectWorkload {

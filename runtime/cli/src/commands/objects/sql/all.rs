@@ -17,7 +17,7 @@ use crate::commands::objects::all_objects;
 /// The number of failed objects that the error names.
 const FAILURES_LISTED_MAX: usize = 20;
 
-/// Fails unless every object that has a database returns the same columns.
+/// Fails unless every object that has a database returns the same columns, and has the same migrations.
 pub(super) fn query(
     client: &Client,
     workload: &str,
@@ -55,11 +55,18 @@ pub(super) fn query(
     })?;
     let first = results.iter().flatten().flatten().next();
     let columns = first.map(|result| result.columns.clone()).unwrap_or_default();
+    let migration_count = |result: &SqlResult| result.migrations.unwrap_or(0);
+    let newest = results.iter().flatten().flatten().map(migration_count).max().unwrap_or(0);
     let mut rows = Vec::new();
     let mut failures = Vec::new();
     for (key, result) in keys.iter().zip(results) {
         let with_key = |row| [vec![JsonSqlValue(SqlValue::Text(key.clone()))], row].concat();
         match result {
+            Some(Ok(result)) if migration_count(&result) < newest && !request.skip_migrations => failures
+                .push(format!(
+                    "\n  {key:?}: it has applied {} of {newest} migration(s)",
+                    migration_count(&result)
+                )),
             Some(Ok(result)) if result.columns == columns => {
                 rows.extend(result.rows.into_iter().map(with_key))
             }
@@ -73,7 +80,7 @@ pub(super) fn query(
     ensure!(
         failures.is_empty(),
         "the statement failed on {} of {} object(s), so there is no result. If they lack migrations, see \
-         `shardloom migrate {workload} --status`{}",
+         `shardloom migrate {workload} --status`, or pass --skip-migrations{}",
         failures.len(),
         keys.len(),
         failures[..failures.len().min(FAILURES_LISTED_MAX)].concat()

@@ -1,7 +1,8 @@
-//! Parses a CSV file with a header row, as spreadsheets save it. Cells are never changed.
+//! Parses a CSV file with a header row, as spreadsheets save it. It removes only the escapes of `--csv`.
 
 use anyhow::{Context, ensure};
 
+use super::formula_escape::unescape;
 use crate::csv_rows::{self, CsvRow, is_blank};
 
 pub(super) struct CsvFile {
@@ -11,11 +12,11 @@ pub(super) struct CsvFile {
 
 impl CsvFile {
     pub(super) fn parse(text: &str) -> anyhow::Result<CsvFile> {
-        let mut rows = csv_rows::read(text)?;
+        let mut rows = csv_rows::read(text)?.map(|row| row.map(without_escapes));
         let header = rows.next().context("it has no header row")??;
         let columns = column_names(&header)?;
         let check = |row: anyhow::Result<CsvRow>| {
-            let CsvRow { line, mut cells } = row?;
+            let CsvRow { line, mut cells, is_quoted } = row?;
             ensure!(
                 cells.len() >= columns.len() && cells.iter().skip(columns.len()).all(is_blank),
                 "line {line} has {} cell(s), but the header in line {} names {} column(s)",
@@ -26,14 +27,22 @@ impl CsvFile {
             cells.truncate(columns.len());
             let names = cells.iter().map(|cell| cell.trim_start_matches('\u{feff}').trim());
             ensure!(columns.len() == 1 || !names.eq(&columns), "line {line} repeats the header: remove it");
-            Ok(CsvRow { line, cells })
+            Ok(CsvRow { line, cells, is_quoted })
         };
         let rows = rows.map(check).collect::<anyhow::Result<_>>()?;
         Ok(CsvFile { columns, rows })
     }
 }
 
-fn column_names(CsvRow { line, cells }: &CsvRow) -> anyhow::Result<Vec<String>> {
+fn without_escapes(row: CsvRow) -> CsvRow {
+    let cells = row.cells.iter().zip(&row.is_quoted);
+    CsvRow {
+        cells: cells.map(|(cell, is_quoted)| if *is_quoted { unescape(cell) } else { cell }).collect(),
+        ..row
+    }
+}
+
+fn column_names(CsvRow { line, cells, .. }: &CsvRow) -> anyhow::Result<Vec<String>> {
     ensure!(
         cells.len() < 2
             || cells[0].starts_with(' ')

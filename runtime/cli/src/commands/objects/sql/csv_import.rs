@@ -5,12 +5,9 @@ use clap::Args;
 use shardloom_host::sql::{SqlValue, Statement, quote_identifier};
 
 use super::csv_file::CsvFile;
+use super::csv_numbers::{self, REAL_DIGITS_MAX, has_leading_zero, is_plain_number, significant_digits};
 use super::local_copy::LocalCopy;
-use crate::output;
-use crate::shell::quote;
 
-/// The significant digits that a real number is sure to retain.
-const REAL_DIGITS_MAX: usize = 15;
 const READ_COLUMN: &str =
     r#"SELECT lower(type), "notnull" FROM pragma_table_info(?) WHERE name = ? COLLATE NOCASE"#;
 
@@ -35,6 +32,10 @@ pub(super) struct CsvFlags {
     /// Store this column of a CSV file as text, even if it has numbers. Can be repeated.
     #[arg(long, value_name = "NAME")]
     text_column: Vec<String>,
+    /// Read this column of a CSV file as numbers with a decimal point, even if they are quoted or ambiguous. Can
+    /// be repeated.
+    #[arg(long, value_name = "NAME")]
+    number_column: Vec<String>,
 }
 
 /// Creates the table if necessary. Without `--append`, it must be empty, so that a repeated command fails.
@@ -50,16 +51,20 @@ pub(super) fn insert(
     };
     let target = quote_identifier(table);
     let names = Vec::from_iter(file.columns.iter().map(|name| quote_identifier(name)));
-    if let Some(name) = flags.text_column.iter().find(|name| !file.columns.contains(name)) {
-        bail!("--text-column {name:?} is not in the header");
+    let mut named_columns = flags.text_column.iter().chain(&flags.number_column);
+    if let Some(name) = named_columns.find(|name| !file.columns.contains(name)) {
+        bail!("the column {name:?} is not in the header");
     }
+    let has_numbers = |index: usize| flags.number_column.contains(&file.columns[index]);
     if run(&format!("PRAGMA table_info({target})"), Vec::new())?.rows.is_empty() && !flags.append {
         let mut definitions = Vec::new();
         for (index, name) in names.iter().enumerate() {
             let column_type = if flags.text_column.contains(&file.columns[index]) {
                 "TEXT"
+            } else if has_numbers(index) {
+                csv_numbers::numeric_type(file, index)?
             } else {
-                infer_type(file, index)?
+                csv_numbers::infer_type(file, index)?
             };
             definitions.push(format!("{name} {column_type}"));
         }
@@ -71,7 +76,7 @@ pub(super) fn insert(
         "the table {table:?} already has rows: pass --append, or another --table"
     );
     let mut columns = Vec::new();
-    for name in &file.columns {
+    for (index, name) in file.columns.iter().enumerate() {
         let description =
             run(READ_COLUMN, vec![SqlValue::Text(table.to_owned()), SqlValue::Text(name.clone())])?
                 .rows
@@ -79,13 +84,19 @@ pub(super) fn insert(
         let Ok([SqlValue::Text(declared_type), not_null]) = <[SqlValue; 2]>::try_from(description) else {
             bail!("the header names the column {name:?}, which the table {table:?} does not have");
         };
-        columns.push(Column { name, declared_type, is_nullable: not_null == SqlValue::Integer(0) });
+        let column = Column { name, declared_type, is_nullable: not_null == SqlValue::Integer(0) };
+        if !column.is_text() && !column.is_untyped() && !has_numbers(index) {
+            csv_numbers::check_unambiguous(file, index)?;
+        }
+        columns.push(column);
     }
     let statement =
         format!("INSERT INTO {target} ({}) VALUES ({})", names.join(", "), vec!["?"; names.len()].join(", "));
     for row in &file.rows {
-        let values: anyhow::Result<_> =
-            row.cells.iter().zip(&columns).map(|(cell, column)| column.to_value(cell)).collect();
+        let to_value = |(index, column): (usize, &Column<'_>)| {
+            column.to_value(&row.cells[index], row.is_quoted[index] && !has_numbers(index))
+        };
+        let values: anyhow::Result<_> = columns.iter().enumerate().map(to_value).collect();
         let result = values
             .and_then(|values| run(&statement, values))
             .with_context(|| format!("line {}", row.line))?;
@@ -95,64 +106,7 @@ pub(super) fn insert(
             row.line
         );
     }
-    let is_escaped =
-        |cell: &str| cell.strip_prefix('\'').is_some_and(|rest| rest.starts_with(['=', '+', '-', '@']));
-    if let Some(row) = file.rows.iter().find(|row| row.cells.iter().any(is_escaped)) {
-        output::print_stderr(format!(
-            "shardloom: warning: line {} has a leading apostrophe as from --csv, which is stored. To copy rows \
-             exactly, use --inserts",
-            row.line
-        ));
-    }
     run("COMMIT", Vec::new()).map(drop)
-}
-
-/// Fails if most cells resemble numbers, but not all are plain ones.
-fn infer_type(file: &CsvFile, column: usize) -> anyhow::Result<&'static str> {
-    let cells = || {
-        file.rows.iter().map(|row| (row.line, row.cells[column].trim())).filter(|(_, cell)| !cell.is_empty())
-    };
-    // Handlers in JavaScript could not read a longer number exactly.
-    let is_identifier = |cell: &str| {
-        is_plain_number(cell) && (has_leading_zero(cell) || significant_digits(cell) > REAL_DIGITS_MAX)
-    };
-    if 2 * cells().filter(|(_, cell)| resembles_number(cell)).count() <= cells().count()
-        || cells().any(|(_, cell)| is_identifier(cell))
-    {
-        return Ok("TEXT");
-    }
-    if let Some((line, cell)) = cells().find(|(_, cell)| !is_plain_number(cell)) {
-        let name = &file.columns[column];
-        bail!(
-            "line {line}: the column {name:?} has numbers, but {cell:?} is not a plain one such as -1234.5. Correct \
-             it, or pass --text-column {}",
-            quote(name)
-        );
-    }
-    Ok(if cells().all(|(_, cell)| cell.parse::<i64>().is_ok()) { "INTEGER" } else { "NUMERIC" })
-}
-
-/// Excludes phone numbers such as `+4930`, and codes such as `12E3`.
-fn is_plain_number(cell: &str) -> bool {
-    cell.parse::<f64>().is_ok_and(f64::is_finite)
-        && !cell.starts_with('+')
-        && cell.split_once(['e', 'E']).is_none_or(|(_, exponent)| exponent.starts_with(['+', '-']))
-}
-
-/// Whether a cell is a number, possibly with the formatting of a spreadsheet.
-fn resembles_number(cell: &str) -> bool {
-    let digits = cell.trim_matches(|character| "$€£%()-− \u{a0}".contains(character));
-    let is_date_or_address = digits.matches('.').count() > 1 && !digits.contains(',');
-    is_plain_number(cell)
-        || digits.starts_with(char::is_numeric)
-            && !is_date_or_address
-            && digits
-                .chars()
-                .all(|character| character.is_numeric() || ",.．'\u{a0}\u{202f}".contains(character))
-}
-
-fn has_leading_zero(number: &str) -> bool {
-    matches!(number.trim_start_matches(['-', '+']).as_bytes(), [b'0', b'0'..=b'9', ..])
 }
 
 impl Column<'_> {
@@ -160,20 +114,31 @@ impl Column<'_> {
         parts.iter().any(|part| self.declared_type.contains(part))
     }
 
-    /// Fails if the column's affinity would drop leading zeros or digits.
-    fn to_value(&self, cell: &str) -> anyhow::Result<SqlValue> {
+    fn is_text(&self) -> bool {
+        self.has_type(&["char", "clob", "text", "blob"]) && !self.has_type(&["int"])
+    }
+
+    fn is_untyped(&self) -> bool {
+        matches!(&*self.declared_type, "" | "any")
+    }
+
+    /// Fails if the column's affinity would drop a plus sign, leading zeros or digits.
+    fn to_value(&self, cell: &str, is_quoted: bool) -> anyhow::Result<SqlValue> {
         let text = SqlValue::Text(cell.to_owned());
+        if is_quoted && (self.is_text() || self.is_untyped()) {
+            return Ok(text);
+        }
         if cell.is_empty() && self.is_nullable {
             return Ok(SqlValue::Null);
         }
-        if matches!(&*self.declared_type, "" | "any") {
+        if self.is_untyped() {
             return Ok(cell
                 .parse::<i64>()
                 .ok()
                 .filter(|number| number.to_string() == cell)
                 .map_or(text, SqlValue::Integer));
         }
-        if self.has_type(&["char", "clob", "text", "blob"]) && !self.has_type(&["int"]) {
+        if self.is_text() {
             return Ok(text);
         }
         let is_real = self.has_type(&["real", "floa", "doub"]);
@@ -186,23 +151,16 @@ impl Column<'_> {
             );
             return Ok(text);
         };
+        let is_exported_real = format!("{real:?}") == number;
         let is_exact = significant_digits(number) <= REAL_DIGITS_MAX
             || real.to_string() == number
+            || is_exported_real
             || !is_real && number.parse::<i64>().is_ok();
         ensure!(
-            is_exact && !has_leading_zero(number),
+            is_exact && !has_leading_zero(number) && (is_plain_number(number) || is_exported_real),
             "the numeric column {:?} would change {cell:?}: use a TEXT column",
             self.name
         );
         Ok(text)
     }
-}
-
-fn significant_digits(number: &str) -> usize {
-    number
-        .chars()
-        .take_while(|character| !character.is_alphabetic())
-        .filter(char::is_ascii_digit)
-        .skip_while(|digit| *digit == '0')
-        .count()
 }

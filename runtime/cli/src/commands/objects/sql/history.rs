@@ -16,7 +16,7 @@ pub(super) fn mark_applied(global: &Global, workload: &str, key: String, count: 
         client.request(&EXECUTE, workload, &(), request, LONG_TIMEOUT).map_err(|error| explain(error, ""))
     };
     // Read first, because a write would create a database for a mistyped key.
-    let read = SqlRequest { key, ..SqlRequest::default() };
+    let read = SqlRequest { key, skip_migrations: true, ..SqlRequest::default() };
     execute(&read)
         .map_err(|error| durable_objects::explain_failure(global, workload, &read.key, error.into()))?;
     let write = SqlRequest { statement: Some(mark_applied_script(count)), write: true, ..read };

@@ -41,6 +41,7 @@ pub(super) struct Import {
     pub(super) replacement: Replacement,
     /// The number of migrations that the file already has.
     pub(super) applied: Option<u16>,
+    pub(super) skip_migrations: bool,
     pub(super) csv: CsvFlags,
 }
 
@@ -52,7 +53,7 @@ impl Import {
         let is_csv = matches!(source, Source::Csv { .. });
         ensure!(
             is_csv || self.csv == CsvFlags::default(),
-            "--table, --append and --text-column apply only to CSV files"
+            "--table, --append, --text-column and --number-column apply only to CSV files"
         );
         ensure!(
             !is_csv || self.replacement == Replacement::Nothing,
@@ -61,11 +62,10 @@ impl Import {
         );
         let client = global.client()?;
         durable_objects::check_key(&client, workload, key)?;
-        // The upload reports a workload that cannot take the import.
-        let migrations = deployed_migrations(&client, workload)
-            .ok()
-            .and_then(|(_, list)| list)
-            .filter(|_| self.applied.is_none());
+        let (version, listed) = deployed_migrations(&client, workload)?;
+        let must_migrate = self.applied.is_none() && !self.skip_migrations;
+        let may_lack_migrations = must_migrate && listed.is_none() && version > 1;
+        let migrations = listed.filter(|_| must_migrate);
 
         let stamp = if is_csv { read_stamp(&client, workload, key)? } else { None };
         let (mode, loss) = stamp
@@ -74,7 +74,16 @@ impl Import {
             stamp.is_some() || !self.csv.append,
             "{key:?} has no database in {workload} to append to: check the key"
         );
-        let base = stamp.map(|_| LocalCopy::download(global, workload, key)).transpose()?;
+        let mut base = stamp.map(|_| LocalCopy::download(global, workload, key)).transpose()?;
+        if let Some(base) = base.as_mut().filter(|_| may_lack_migrations) {
+            let count = base.migration_count()?;
+            ensure!(
+                count == 0,
+                "version {version} of {workload} does not list its migrations, so {key:?} may lack some, and nothing \
+                 was changed. It has applied {count}. If there are more, first run `shardloom migrate`. Then pass \
+                 --skip-migrations"
+            );
+        }
         let spinner = progress::spinner("checking the file");
         let copy = self.build(&source, base, &migrations.unwrap_or_default());
         spinner.finish_and_clear();

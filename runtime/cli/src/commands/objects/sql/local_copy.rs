@@ -5,7 +5,7 @@ use std::io::{BufReader, Read};
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use anyhow::Context;
+use anyhow::{Context, bail};
 use shardloom_api::objects::{ROWS, RowsQuery};
 use shardloom_backup::files::RowSink;
 use shardloom_host::sql::{
@@ -92,6 +92,16 @@ impl<'a> LocalCopy<'a> {
     /// The next statement applies these migrations, with the same rules as in a call.
     pub(crate) fn set_migrations(&mut self, migrations: &[MigrationScript]) {
         self.session.set_migrations(migrations.iter().map(Into::into).collect());
+    }
+
+    /// Returns the number of migrations that the database records, after it has applied any pending ones.
+    pub(crate) fn migration_count(&mut self) -> anyhow::Result<usize> {
+        match self.execute("SELECT count(*) FROM _shardloom_migrations")?.as_deref() {
+            Ok([SqlValue::Integer(count)]) => Ok(usize::try_from(*count)?),
+            Ok(_) => bail!("cannot count the applied migrations"),
+            Err(error) if error.message.starts_with("no such table") => Ok(0),
+            Err(error) => bail!("{}: {}", error.name, error.message),
+        }
     }
 
     /// Runs SQL, and returns the values of all rows.

@@ -11,7 +11,7 @@ use serde_json::json;
 use shardloom_api::Code;
 use shardloom_api::migrations::LIST;
 use shardloom_api::text::decode;
-use shardloom_host::sql::{SqlValue, migration_hashes};
+use shardloom_host::sql::migration_hashes;
 use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::objects::CommitMode;
 
@@ -21,12 +21,9 @@ use crate::client::Client;
 use crate::commands::data::restore::past::undo_hint;
 use crate::commands::durable_objects;
 use crate::global::Global;
-use crate::prompt::PromptMode;
 use crate::shard_work::with_retry_if;
 use crate::staged_object::is_rejection;
 use crate::{output, progress};
-
-const COUNT_APPLIED: &str = "SELECT count(*) FROM _shardloom_migrations";
 
 pub(crate) struct Migrate {
     pub(crate) workload: String,
@@ -41,13 +38,12 @@ impl Migrate {
         let migrations = read_migrations(paths)?;
         let client = global.client()?;
         durable_objects::check_key(&client, workload, key)?;
-        if let Ok((version, Some(deployed))) = deployed_migrations(&client, workload)
-            && !migration_hashes(&deployed).starts_with(&migration_hashes(&migrations))
-        {
-            PromptMode::detect(false).guard(&format!(
-                "these are not the migrations of version {version} of {workload}. Later versions must \
-                 have exactly these, or the statements of {key:?} fail."
-            ))?;
+        if let (version, Some(deployed)) = deployed_migrations(&client, workload)? {
+            ensure!(
+                migration_hashes(&deployed).starts_with(&migration_hashes(&migrations)),
+                "these are not the migrations of version {version} of {workload}, so nothing was changed. First \
+                 deploy the version that has them"
+            );
         }
         let (count_before, point) = migrate_copy(global, workload, key, &migrations)?;
         let count = paths.len();
@@ -101,15 +97,9 @@ pub(crate) fn migrate_copy(
 
 /// Applies the missing migrations. Returns the numbers of recorded migrations before and after.
 fn apply(copy: &mut LocalCopy<'_>, migrations: &[MigrationScript]) -> anyhow::Result<(usize, usize)> {
-    let count_applied = |copy: &mut LocalCopy<'_>| match copy.execute(COUNT_APPLIED)?.as_deref() {
-        Ok([SqlValue::Integer(count)]) => Ok(usize::try_from(*count)?),
-        Ok(_) => bail!("cannot count the applied migrations"),
-        Err(error) if error.message.starts_with("no such table") => Ok(0),
-        Err(error) => bail!("{}: {}", error.name, error.message),
-    };
-    let count_before = count_applied(copy)?;
+    let count_before = copy.migration_count()?;
     copy.set_migrations(migrations);
-    Ok((count_before, count_applied(copy)?))
+    Ok((count_before, copy.migration_count()?))
 }
 
 fn upload(

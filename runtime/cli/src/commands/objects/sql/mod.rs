@@ -3,9 +3,11 @@
 mod all;
 mod csv_file;
 mod csv_import;
+mod csv_numbers;
 mod download;
 mod export;
 mod file_header;
+mod formula_escape;
 mod history;
 mod import;
 mod import_source;
@@ -43,7 +45,8 @@ use crate::terminal;
 ///
 /// The statement runs on the object's owner, and sees only committed data. It is read-only unless you pass
 /// `--write`. Without a statement, the command reads one from standard input. If that is a terminal or is
-/// empty, the command lists the tables.
+/// empty, the command lists the tables. The object's pending migrations apply first, and only a write commits
+/// them.
 ///
 /// A script of several statements runs as one transaction, and prints the result of the last one. Reads,
 /// writes and exports are recorded in the audit log, without the statement.
@@ -74,6 +77,10 @@ pub struct Sql {
     /// Allow the statement to change the database.
     #[arg(long, conflicts_with_all = ["past", "all", "format"])]
     write: bool,
+    /// Use the database as it is stored, even if it may lack migrations, for example to repair rows that make
+    /// one fail.
+    #[arg(long, conflicts_with_all = ["export", "history"])]
+    skip_migrations: bool,
     /// Run the statement on every object that has a database, and add its key as the column `_key`.
     ///
     /// The command fails, and prints no rows, if the statement fails on any object.
@@ -86,11 +93,12 @@ pub struct Sql {
     #[arg(long, value_name = "COUNT", default_value_t = all_objects::CONCURRENCY_DEFAULT)]
     #[arg(value_parser = all_objects::concurrency_parser())]
     concurrency: usize,
-    /// Print the result as CSV. Text that a spreadsheet would run as a formula gets a leading apostrophe.
+    /// Print the result as CSV. Text is quoted. If a spreadsheet would run it as a formula, it gets a leading
+    /// apostrophe, which `--import` removes.
     #[arg(long, group = "format", conflicts_with = "file")]
     csv: bool,
-    /// Print the result as a statement that inserts the rows into TABLE, except those whose unique keys
-    /// exist.
+    /// Print the result as a script that inserts the rows that TABLE lacks. The script fails if a different row
+    /// has one of their unique keys.
     #[arg(long, value_name = "TABLE", group = "format", conflicts_with = "file")]
     inserts: Option<String>,
     #[command(flatten)]
@@ -142,8 +150,8 @@ impl Sql {
         }
         let key = self.key.take().unwrap_or_default();
         if let Some(count) = self.mark_applied
-            && let Ok((version, Some(deployed))) =
-                migrate::deployed_migrations(&global.client()?, &self.workload)
+            && let (version, Some(deployed)) =
+                migrate::deployed_migrations(&global.client()?, &self.workload)?
         {
             ensure!(
                 usize::from(count) <= deployed.len(),
@@ -163,6 +171,7 @@ impl Sql {
                 path,
                 replacement,
                 applied: self.mark_applied,
+                skip_migrations: self.skip_migrations,
                 csv: self.csv_flags,
             }
             .run(global);
@@ -187,14 +196,15 @@ impl Sql {
     }
 
     fn run_statement(self, global: &Global, key: String) -> anyhow::Result<()> {
-        let Sql { workload, statement, write, param, timeout, .. } = self;
+        let Sql { workload, statement, write, skip_migrations, param, timeout, .. } = self;
         let statement = read_statement(statement)?;
         ensure!(
             statement.is_some() || !write && param.is_empty(),
             "the statement is missing: pass it after the key, or on standard input"
         );
         let timeout_ms = timeout.map(|timeout| timeout.ms);
-        let mut request = SqlRequest { key, statement, write, timeout_ms, ..SqlRequest::default() };
+        let mut request =
+            SqlRequest { key, statement, write, skip_migrations, timeout_ms, ..SqlRequest::default() };
         parameters::bind(&mut request, param)?;
         let result = if self.all {
             all::query(
@@ -210,8 +220,14 @@ impl Sql {
             execute(global, &workload, &request)?
         };
         let text = match self.inserts {
-            Some(table) => result_formats::to_insert(&result, &table)?,
-            None if self.csv => return global.output().print_reply(&result_formats::to_csv(&result)?),
+            Some(table) => {
+                let required_migrations =
+                    result.migrations.filter(|_| self.past.is_set() && !skip_migrations);
+                result_formats::to_insert(&result, &table, required_migrations)?
+            }
+            None if self.csv => {
+                return global.output().print_reply(result_formats::to_csv(&result).as_bytes());
+            }
             None if global.output().is_json() => escape_json(&serde_json::to_string(&result)?) + "\n",
             None => {
                 describe(&request, &result)

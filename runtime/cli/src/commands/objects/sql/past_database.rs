@@ -19,6 +19,8 @@ use crate::commands::data::restore::past::PastObject;
 pub(super) fn query(past: &PastObject<'_>, request: &SqlRequest) -> anyhow::Result<SqlResult> {
     open(past)?;
     let mut copy = LocalCopy::open(past.key, past.file.clone())?;
+    // A damaged database must stay readable.
+    let migrations = copy.migration_count().ok().filter(|count| *count > 0);
     let statement = Statement {
         text: with_line_feeds(request.statement.as_deref().unwrap_or(LIST_TABLES)),
         values: request
@@ -38,6 +40,7 @@ pub(super) fn query(past: &PastObject<'_>, request: &SqlRequest) -> anyhow::Resu
     Ok(SqlResult {
         columns: result.columns,
         rows: result.rows.into_iter().map(to_json).collect(),
+        migrations,
         ..SqlResult::default()
     })
 }

@@ -20,6 +20,7 @@ use super::live::{feed, upgrade};
 use super::web::{self, WebRoute, component_response};
 use super::{CallTarget, admit, conformance, headers, record_metrics, respond};
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
+use crate::ingress::forwarded;
 use crate::ingress::hosts::normalize_host;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -41,7 +42,8 @@ pub(crate) async fn serve(State(server): State<Arc<NodeServer>>, request: Reques
 }
 
 async fn handle(server: &Arc<NodeServer>, route: WebRoute) -> Result<Response, Problem> {
-    let WebRoute { view, ref version, target, request, started } = route;
+    let WebRoute { view, ref version, target, mut request, started } = route;
+    forwarded::set_connecting_ip(request.headers_mut(), &target.forwarded_headers);
     let lease_wait = CATCH_UP_TIMEOUT.min(super::timeout(&server.timings, version, request.headers())?);
     let view = require_lease(server, view, version, started + lease_wait).await?;
     let mut guest_headers = admit(server, &view, version, &target, request.headers()).await?.headers;

@@ -23,7 +23,7 @@ use crate::calls::lookup::not_deployed;
 use crate::calls::outcome::CallResponse;
 use crate::calls::request::CallKind;
 use crate::ingress::calls;
-use crate::ingress::forwarded::ForwardingInfo;
+use crate::ingress::forwarded::{self, ForwardingInfo};
 use crate::ingress::hosts::{RoutedByHost, WEB_PREFIX};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -243,6 +243,7 @@ fn parse_target(server: &NodeServer, view: &View, request: &Request) -> Result<C
         kind,
         forwarded_headers,
         is_preflight,
+        is_loopback: forwarded::is_from_loopback(request.extensions()),
         gateway,
     })
 }

@@ -110,6 +110,7 @@ mod tests {
             kind: CallKind::Call,
             forwarded_headers: Vec::new(),
             is_preflight: false,
+            is_loopback: false,
             gateway: None,
         }
     }

@@ -123,7 +123,11 @@ fn apply_overrides(
             Some(SavedWorkloadState::Deployed(workload)) => {
                 workload.versions.iter_mut().for_each(|version| version.spec.shard_function = digest);
             }
-            Some(SavedWorkloadState::Undeployed(remains) | SavedWorkloadState::ObjectsLeft(remains)) => {
+            Some(
+                SavedWorkloadState::Undeployed(remains)
+                | SavedWorkloadState::ObjectsLeft(remains)
+                | SavedWorkloadState::Protected { remains, .. },
+            ) => {
                 remains.shard_function = digest;
             }
             Some(SavedWorkloadState::Rows) => bail!("{name} uses shard scope, so its keys cannot move"),

@@ -1,0 +1,49 @@
+//! Golden test for level 12: its commands and its snapshot sections.
+
+use shardloom_control::level::FormatLevel;
+use shardloom_control::operations::{RaiseLevel, RemoveWorkload};
+use shardloom_control::{ControlCommand, Labels, RestoreChange};
+use shardloom_protocol::access_rules::AccessRules;
+use shardloom_protocol::admission::AuthMode;
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::saved::{SavedWorkloadState, UndeployedWorkload};
+use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_sharding::ids::NodeId;
+
+use super::{assert_golden, level_2, level_8};
+use crate::raft::SnapshotStore;
+
+/// Output of level 12 builds. One name and its bytes per line.
+const LEVEL_12: &str = include_str!("../level-12.golden");
+
+#[test]
+fn level_12_encoding_is_stable() {
+    let mut state = level_8::applied();
+    let restore = state.last.unwrap().index + 4;
+    let raise = RaiseLevel { level: FormatLevel(12), proven: [1, 4, 5].map(NodeId).into() };
+    let spec = WorkloadSpec {
+        callers: AuthMode::Local,
+        key_limits: vec!["*=8".parse().unwrap()],
+        host_only: ["release".to_owned()].into(),
+        ..WorkloadSpec::new(Digest([1; 32]))
+    };
+    let rules = AccessRules::new(&spec, Labels::new());
+    let remains = UndeployedWorkload { newest: 1, shard_function: None, key_from: None };
+    let saved = SavedWorkloadState::undeployed(remains, StateScope::Object, rules.clone());
+    let names = [("local".to_owned(), saved)].into();
+    let begin = RestoreChange::BeginPartial { backup: Digest([7; 32]), names, undeployed_after: None };
+    let commands = vec![
+        ("raise-level", ControlCommand::RaiseLevel(raise)),
+        ("deploy-local", ControlCommand::deploy("local".into(), spec, 0, Labels::new())),
+        ("undeploy", ControlCommand::RemoveWorkload(RemoveWorkload { name: "local".into() })),
+        ("begin-staged", ControlCommand::Restore(Box::new(begin.clone()))),
+        ("abort-staged", ControlCommand::Restore(Box::new(RestoreChange::GiveUp { restore }))),
+        ("begin-staged-again", ControlCommand::Restore(Box::new(begin))),
+    ];
+    let encodings = level_2::apply_and_encode(&mut state, commands);
+    let control = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap().control.unwrap();
+    assert_eq!(control.rules_left["local"], rules);
+    assert_eq!(control.restores.last_aborted("local"), restore);
+    assert_eq!(control.restores.staged().unwrap().number, restore + 2);
+    assert_golden(LEVEL_12, &encodings);
+}
