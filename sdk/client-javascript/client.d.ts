@@ -112,6 +112,8 @@ export interface FollowOptions {
   silence?: number;
   /** Is told why, each time before the feed tries again. */
   onBreak?: (why: CallError) => void;
+  /** Called for each connection that opens. A feed that resumes yields nothing if it has missed no event. */
+  onOpen?: () => void;
 }
 
 /** An update from a feed. The data of a binary event is a `Uint8Array`: include that in `Data` if you publish any. */

@@ -23,7 +23,7 @@ import {
 } from "./errors.js";
 import { Feed } from "./feed.js";
 import { objectProxy } from "./object.js";
-import { checkBody, checkTimeout, warnOfUnknown } from "./options.js";
+import { checkBody, checkTimeout, rejectUnknown } from "./options.js";
 import { OwnerWatch } from "./owner-watch.js";
 import { sleep } from "./reconnect.js";
 import { FALLBACK_MS_MIN, Router } from "./routing.js";
@@ -105,7 +105,7 @@ export class Client {
   #current = 0;
 
   constructor(servers, { triesMax, token, WebSocket, cluster, routing = "safe", ...unknown } = {}) {
-    warnOfUnknown(unknown);
+    rejectUnknown(unknown);
     const origins = (typeof servers === "string" ? [servers] : [...servers]).map(nodeOrigin);
     this.#nodes = [...new Set(origins)];
     if (this.#nodes.length === 0) throw new TypeError("at least one node URL is required");
@@ -129,7 +129,7 @@ export class Client {
   }
 
   #call(workload, key, method, body, { idempotencyKey: keyOption, timeout, headers = {}, signal, ...unknown }) {
-    warnOfUnknown(unknown);
+    rejectUnknown(unknown);
     checkBody(body);
     const idempotencyKey = idempotencyKeyOf(keyOption);
     const sent = toHeaders(headers, idempotencyKey);

@@ -12,6 +12,7 @@ import { withToken } from "./token.js";
 export class Feed {
   #lastId;
   #pin;
+  #onOpen;
   #stop = new AbortController();
   #updates;
 
@@ -19,10 +20,11 @@ export class Feed {
    * @param {import("./reconnect.js").Endpoint} endpoint
    * @param {import("./client.js").FollowOptions} options
    */
-  constructor(endpoint, { after = "", headers = {}, signal, silence = SILENCE_MS, onBreak }) {
+  constructor(endpoint, { after = "", headers = {}, signal, silence = SILENCE_MS, onBreak, onOpen }) {
     if (!ID.test(after)) throw new TypeError(`${JSON.stringify(after)} is not a valid event ID`);
     this.#lastId = after || undefined;
     this.#pin = endpoint.pin;
+    this.#onOpen = onOpen;
     const requestHeaders = toHeaders(headers);
     requestHeaders.set("accept", "text/event-stream");
     const reconnector = new Reconnector(endpoint, requestHeaders, this.#stop.signal, silence, onBreak);
@@ -93,6 +95,8 @@ export class Feed {
       if (response.status !== 200) return rejection(origin, response, await connection.rest(REJECTION_BYTES_MAX));
       if (mediaType(response.headers) !== "text/event-stream") throw new NoFeed("the response is not an event stream");
       openedAt = performance.now();
+      // An error in the callback is not a failure of the connection.
+      if (this.#onOpen) queueMicrotask(this.#onOpen);
       for (let bytes; (bytes = await connection.read()); ) {
         for (const { id, update } of parser.read(bytes)) {
           this.#stop.signal.throwIfAborted();

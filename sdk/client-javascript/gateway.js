@@ -3,6 +3,7 @@
 import { encodeArguments } from "./arguments.js";
 import { fromNetworkError, fromResponse, toError } from "./errors.js";
 import { objectProxy } from "./object.js";
+import { rejectUnknown } from "./options.js";
 import { percentEncode, toHeaders } from "./text.js";
 import { innerTarget, pairsOf } from "./urls.js";
 
@@ -66,7 +67,8 @@ export function forward(request, workload, key, { subject, method = "", args = [
  * @param {string | undefined} body
  * @param {GatewayCallOptions} options
  */
-async function send(target, body, { subject, idempotencyKey, timeout, headers: own, signal }) {
+async function send(target, body, { subject, idempotencyKey, timeout, headers: own, signal, ...unknown }) {
+  rejectUnknown(unknown);
   const headers = toHeaders(own, idempotencyKey);
   headers.set("shardloom-subject", encodeSubject(subject));
   if (timeout !== undefined && timeout < Infinity) headers.set("shardloom-timeout-ms", String(Math.ceil(timeout)));

@@ -10,7 +10,7 @@ export interface ObjectOptions {
   headers?: Record<string, string> | undefined;
 }
 
-export interface MethodOptions extends ObjectOptions, Pick<FollowOptions, "after" | "silence" | "onBreak"> {
+export interface MethodOptions extends ObjectOptions, Pick<FollowOptions, "after" | "silence" | "onBreak" | "onOpen"> {
   /** Replaces the random key, so that the call can also be repeated after this process has restarted. */
   idempotencyKey?: string | undefined;
 }

@@ -2,7 +2,6 @@
 
 import { encodeArguments } from "./arguments.js";
 import { toError } from "./errors.js";
-import { warnOnce } from "./options.js";
 import { Subscription } from "./subscription.js";
 import { idempotencyKeyOf, toHeaders } from "./text.js";
 
@@ -10,6 +9,8 @@ import { idempotencyKeyOf, toHeaders } from "./text.js";
 const IDEMPOTENCY_KEY_BYTES = 16;
 /** Properties that `await`, `JSON.stringify` and UI frameworks probe for. A method would make them send requests. */
 const NOT_A_METHOD = /^(then$|toJSON$|\$|__)/;
+/** Options that a method's `with` accepts, and that only `subscribe` uses. */
+const SUBSCRIPTION_OPTIONS = ["after", "silence", "onBreak", "onOpen"];
 
 /** @import { ConnectOptions } from "./client.js" */
 /** @import { MethodOptions, ObjectOptions, Target } from "./object.js" */
@@ -60,10 +61,11 @@ function remoteMethod(target, name, options) {
       throw new TypeError(`the value of the signal ${JSON.stringify(values[0])} is undefined: pass a value or null, or omit it to send true`);
     }
     const idempotencyKey = idempotencyKeyOf(options.idempotencyKey) ?? (target.isRetriedByNode ? undefined : randomKey());
-    if (idempotencyKey !== undefined && Object.keys(options.headers ?? {}).some((header) => /^idempotency-key$/i.test(header))) {
-      warnOnce("ignoring the header idempotency-key of an object: use object.METHOD.with({ idempotencyKey })(...)");
+    if (idempotencyKey !== undefined && toHeaders(options.headers).has("idempotency-key")) {
+      throw new TypeError("an object sets the header idempotency-key itself: use object.METHOD.with({ idempotencyKey })(...)");
     }
-    const reply = await target.call(name, encodeArguments(name, values), { ...options, idempotencyKey });
+    const callOptions = Object.fromEntries(Object.entries(options).filter(([option]) => !SUBSCRIPTION_OPTIONS.includes(option)));
+    const reply = await target.call(name, encodeArguments(name, values), { ...callOptions, idempotencyKey });
     try {
       return reply.body.length === 0 ? undefined : reply.json();
     } catch (cause) {

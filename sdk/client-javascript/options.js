@@ -1,23 +1,12 @@
 // Checks options for the mistakes that plain JavaScript does not report.
 
-/** Maximum number of different warnings, so that generated names cannot fill the memory or the log. */
-const WARNINGS_MAX = 20;
-/** @type {Set<string>} */
-const warned = new Set();
-
 /**
- * Logs each unknown option once.
+ * Rejects an unknown option. A call with a mistyped `idempotencyKey` could otherwise run twice.
  * @param {object} unknown The options that remain after the known ones.
  */
-export function warnOfUnknown(unknown) {
-  for (const name of Object.keys(unknown)) warnOnce(`ignoring the unknown option "${name}"`);
-}
-
-/** @param {string} message */
-export function warnOnce(message) {
-  if (warned.has(message) || warned.size >= WARNINGS_MAX) return;
-  warned.add(message);
-  console.warn(`shardloom: ${message}`);
+export function rejectUnknown(unknown) {
+  const [name] = Object.keys(unknown);
+  if (name !== undefined) throw new TypeError(`unknown option "${name}"`);
 }
 
 /**

@@ -21,8 +21,10 @@ export function nodeOrigin(server) {
  * @param {Params} [params]
  */
 export function callTarget(workload, key, method, params) {
-  if (typeof key === "object" && String(key).includes("[object ")) throw new TypeError(`the key must be a string, not ${key}`);
-  if (lacksText(key)) console.warn(`shardloom: the key for ${workload} is not a string, so the request goes to the object "${key}"`);
+  // All such requests would share one object.
+  if (lacksText(key) || (typeof key === "object" && String(key).includes("[object "))) {
+    throw new TypeError(`the key must be a string, not ${key}`);
+  }
   const pairs = pairsOf(params);
   const reserved = pairs.find(([name]) => name === "method" || name === "key");
   if (reserved) throw new TypeError(`the URL parameter "${reserved[0]}" is reserved`);

@@ -1,7 +1,6 @@
 // Node lists, hung nodes and the number of attempts, against scripted servers.
 
 import assert from "node:assert/strict";
-import { mock } from "node:test";
 
 import { until } from "../../../tests/page/nodes.js";
 import { Client, Unavailable } from "../client.js";
@@ -83,10 +82,11 @@ test("a value without text never becomes an idempotency key", async () => {
   assert.deepEqual(keys, [undefined]);
 });
 
-test("a key without text causes a warning", async () => {
-  const warn = mock.method(console, "warn", () => {});
-  await clientOf([await serve(OK)]).call("w", undefined).finally(() => warn.mock.restore());
-  assert.match(warn.mock.calls[0].arguments[0], /goes to the object "undefined"/);
+test("a key without text is rejected", async () => {
+  const server = await serve(OK);
+  for (const key of [undefined, null, NaN]) await assert.rejects(clientOf([server]).call("w", key), /the key must be a string/);
+  await assert.rejects(clientOf([server]).object("w", NaN).add(), /the key must be a string/);
+  assert.deepEqual(server.requests, []);
 });
 
 test("false is no idempotency key", async () => {
@@ -135,12 +135,12 @@ test("a 401 names the URL", async () => {
   await assert.rejects(new Client(url).call("w", "k"), { detail: `${url}: why` });
 });
 
-test("an object reports its generated key, and warns of a key header", async (context) => {
-  const warn = context.mock.method(console, "warn", () => {});
+test("an object reports its generated key, and rejects a key header", async () => {
   const server = await serve(problem(502, "owner-lost", "unknown"));
-  const object = clientOf([server], { triesMax: 1 }).object("w", "k", { headers: { "Idempotency-Key": "h" } });
+  const object = clientOf([server], { triesMax: 1 }).object("w", "k");
   await assert.rejects(object.add(), (error) => error.idempotencyKey === server.requests[0].headers["idempotency-key"]);
-  assert.match(warn.mock.calls[0].arguments[0], /ignoring the header idempotency-key/);
+  await assert.rejects(object.add.with({ headers: { "Idempotency-Key": "h" } })(), /sets the header idempotency-key itself/);
+  assert.equal(server.requests.length, 1);
 });
 
 test("a failed TLS handshake is not in doubt", async () => {
