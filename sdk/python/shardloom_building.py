@@ -38,6 +38,8 @@ def load(name: str, warnings: str, settings: str | None, migrations_file: str) -
     if applications and "django.core.handlers.wsgi" in sys.modules:
         _begin_django()
     import_early(top.own, top.packaged, top.standard, top.warn)
+    if top.errors:
+        raise RuntimeError(top.FAILED)
     if "shardloom_guest" in sys.modules and ("asyncio" in sys.modules or defines_coroutines(top.own)):
         import_module("shardloom_event_loop")
     preload()
@@ -71,7 +73,7 @@ def _export_class(module: ModuleType, settings: str) -> ModuleType:
     with open(settings, "w", encoding="utf-8") as file:
         json.dump(dispatcher.definition.settings, file)
     exports = ModuleType(module.__name__)
-    vars(exports)["Handler"] = serve(dispatcher)
+    vars(exports)["Handler"] = serve(dispatcher.with_codes)
     return exports
 
 

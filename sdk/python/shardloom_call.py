@@ -21,6 +21,10 @@ class Call:
         #: Applies a class's restrictions to a statement. The argument is true if the statement may write.
         self.check_sql: Callable[[bool], None] | None = None
         self.sql_session: SqlSession | None = None
+        #: Runs before each write of a class.
+        self.on_write: Callable[[], None] | None = None
+        #: The names of the coroutines that were discarded without being awaited.
+        self.unawaited: list[str] = []
         self._outer: Call | None = None
 
     def __enter__(self) -> None:

@@ -46,6 +46,8 @@ CLASS_WORLDS = (CLASS_WORLD, SQL_WORLDS[WORLDS["Handler"]])
 COMMON = {"http-proxy": "http-proxy-common", "http-proxy-sending": "http-proxy-common-sending"}
 #: What a module imports that writes to the log.
 LOG = {"shardloom_log", "shardloom_http", "shardloom_http.log", "shardloom_http.*"}
+#: The error of `shardloom_top.FAILED`. Placement projects do not have that module.
+TOP_LEVEL_FAILED = "top-level code uses values that exist only on a node"
 #: The module that the compiler is given: it imports the handler, and stands for it.
 ENTRY = "shardloom_entry"
 ENTRY_SOURCE = """import sys
@@ -181,6 +183,9 @@ def run(command: list[str], places: list[Path]) -> None:
         env.setdefault("VIRTUAL_ENV", sys.prefix)
     done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=env)
     if done.returncode != 0:
+        if TOP_LEVEL_FAILED in done.stdout:
+            # The errors have their own lines, and the traceback would add nothing.
+            raise SystemExit(f"the build failed, because {TOP_LEVEL_FAILED}")
         said = located(done.stdout, places)
         raise SystemExit(f"componentize-py failed:\n{said}{explained(said, env.get('VIRTUAL_ENV'))}")
 

@@ -11,6 +11,8 @@ from collections.abc import Awaitable, Callable
 from concurrent import futures
 from typing import Any, TypeVar
 
+from shardloom_call import Call
+
 try:
     from wit_world.imports import monotonic_clock, poll
 except ImportError:
@@ -85,14 +87,37 @@ async def wait_until_ready(*pollables: Any) -> None:
 
 
 def run(awaitable: Awaitable[T]) -> T:
-    """Like `asyncio.run`: waits for the result, then cancels the remaining tasks."""
+    """Like `asyncio.run`: waits for the result, then cancels the remaining tasks.
+
+    A call commits whole or not at all. It therefore fails if a task has raised an exception that no code has
+    seen, or has written and not finished.
+    """
     if asyncio._get_running_loop() is not None:
         # Only tests get here: they run a handler's query inside its task, and loops cannot nest.
         with futures.ThreadPoolExecutor(1) as executor:
             return executor.submit(lambda: run(awaitable)).result()
     loop = EventLoop()
+    tasks: list[asyncio.Task[Any]] = []
+    writers: set[asyncio.Task[Any] | None] = set()
+
+    def create_task(loop: asyncio.AbstractEventLoop, coroutine: Any, **options: Any) -> asyncio.Task[Any]:
+        tasks.append(asyncio.Task(coroutine, loop=loop, **options))
+        return tasks[-1]
+
+    loop.set_task_factory(create_task)
+    if Call.current is not None:
+        Call.current.on_write = lambda: writers.add(asyncio.current_task(loop))
     try:
-        return loop.run_until_complete(awaitable)
+        result = loop.run_until_complete(awaitable)
+        for task in tasks:
+            # asyncio clears this flag when code retrieves the exception.
+            if task._log_traceback:
+                task.result()
+            # Python 3.10, which only tests use, does not report a pending cancellation.
+            if task in writers and not task.done() and not getattr(task, "cancelling", int)():
+                name = getattr(task.get_coro(), "__qualname__", task.get_name())
+                raise TypeError(f"the task {name} has written, but not finished before its call: await it")
+        return result
     finally:
         try:
             _cancel_tasks(loop)

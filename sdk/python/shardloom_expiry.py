@@ -9,7 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import timedelta
 
-from shardloom_time import milliseconds
+from shardloom_time import check_duration, milliseconds
 
 #: Writes the value of a key that is gone so many milliseconds later: in a bucket, by its name, or in the state.
 Write = Callable[[str | None, bytes, bytes, int], None]
@@ -25,6 +25,7 @@ class Expiry:
     @staticmethod
     def of(write: Write, time: float | timedelta) -> Expiry:
         """That of so many seconds, or of a timedelta."""
+        check_duration(time, "a TTL")
         return Expiry(write, milliseconds(time, "a TTL"))
 
     @staticmethod

@@ -50,10 +50,9 @@ def _leave_the_build() -> None:
         sys.modules["random"].seed()
     for name, where in top.read.items():
         if name in os.environ:
-            print(
-                f"{where}: the setting {name} was not available to this line, which ran at build time",
-                file=sys.stderr,
-                flush=True,
+            raise RuntimeError(
+                f"{where}: this line read {name} at build time, and so cannot see the deployed value. "
+                f"Move it into an @at_start function, or remove the setting {name}"
             )
     for name, value in top.written.items():
         os.environ.setdefault(name, value)

@@ -275,22 +275,23 @@ class World(Host):
                 self.hosts.closed = False
             return answer_of(response.body, response.status)
 
-        def end_by(status: int) -> str:
-            return "done" if status < kept_below else "refused" if status < 500 else "failed"
+        def end_by(response: Response) -> str:
+            is_kept = response.status < kept_below and all(name != "shardloom-rollback" for name, _ in response.headers)
+            return "done" if is_kept else "refused" if response.status < 500 else "failed"
 
         self.buckets.full = self.full
         with self._turn(UnderWay(key, carry_out, answer)) as turn:
 
             def begin(response: Response) -> None:
                 if stream:
-                    turn.end = end_by(response.status)
+                    turn.end = end_by(response)
                     self.buckets.closed = True
 
             out = http.ResponseOutparam(begin, parts_max)
             handler().handle(request, out)
             if out.response is None:
                 raise AssertionError("the handler did not return a response")
-            turn.end = end_by(out.response.status)
+            turn.end = end_by(out.response)
             return out.response
 
     def advance(self, seconds: Duration) -> list[Reply | Refused | Response]:

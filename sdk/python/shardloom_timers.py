@@ -11,7 +11,7 @@ from wit_world.imports import calendar
 from wit_world.imports import timers as host
 
 from shardloom_text import bytes_of
-from shardloom_time import milliseconds
+from shardloom_time import DATES_IN_MILLISECONDS, check_duration, milliseconds
 
 #: The most timers that the host gives at once.
 PAGE_TIMERS = 1000
@@ -126,4 +126,8 @@ def _due(
     if len(given) != 1:
         raise TypeError("a timer requires exactly one of after, at or every")
     [(case, time)] = given
+    if at is None:
+        check_duration(time, "after" if every is None else "every")
+    elif not isinstance(at, timedelta) and DATES_IN_MILLISECONDS.start <= at < DATES_IN_MILLISECONDS.stop:
+        raise ValueError(f"at is in seconds since 1970, but {at} looks like milliseconds: divide it by 1000")
     return case(milliseconds(time, "a timer"))

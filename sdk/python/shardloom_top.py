@@ -1,7 +1,7 @@
 """Watches the top of a handler's files: it runs once, while the component is built, and all instances begin with what it has left.
 
-So it finds no settings, and the time and the random numbers that it keeps are the build's. Builds and tests say so alike, with file
-and line.
+So it finds no settings, and the time and the random numbers that it keeps are the build's. Such code fails the build, and tests
+print the same error, with file and line.
 """
 
 from __future__ import annotations
@@ -20,11 +20,13 @@ from shardloom_late import imports_of
 
 ONCE = "in top-level code, which runs once at build time"
 LATER = "Move it into a handler or an @at_start function"
-#: What is warned of.
+#: The errors that fail the build.
 SETTING = f"{{}} is read {ONCE}: deploy settings are not available yet. {LATER}"
-CLOCK = f"the clock is read {ONCE}: every instance will see the build time. {LATER}"
-DRAWN = f"a random value is generated {ONCE}: every instance will see the same value until the next build. {LATER}"
+CLOCK = f"the clock is read {ONCE}: every instance would see the build time. {LATER}"
+DRAWN = f"a random value is generated {ONCE}: every instance would see the same value. {LATER}"
 SEEDED = f"`random` is seeded {ONCE}: each instance reseeds it. For a fixed sequence, use random.Random(SEED)"
+FAILED = "top-level code uses values that exist only on a node"
+#: A warning, because the import may be optional.
 NO_ZONES = "zoneinfo requires the tzdata package on a node: install it in the project's .venv"
 #: What is refused.
 NO_NODE = f"the runtime is called {ONCE}: settings, state and logging are not available yet. {LATER}"
@@ -47,6 +49,8 @@ read: dict[str, str] = {}
 written: dict[str, str] = {}
 #: Generators that have their seed from the build, and need another one in each instance.
 generators: list[Any] = []
+#: The errors that have been reported.
+errors: set[str] = set()
 
 _warnings: set[str] = set()
 #: The lines that go through all variables.
@@ -84,6 +88,13 @@ def warn(where: str, words: str) -> None:
     if (warning := f"{where}: warning: {words}") not in _warnings:
         _warnings.add(warning)
         _tell(warning)
+
+
+def _reject(where: str, message: str) -> None:
+    """Reports an error. Raising it here would end the watch, and the project's code could catch it."""
+    if (error := f"{where}: error: {message}") not in errors:
+        errors.add(error)
+        _tell(error)
 
 
 class _Finder:
@@ -144,7 +155,7 @@ def _seen(frame: FrameType, event: str, called: Any) -> None:
         if (name in CLOCKS and of is sys.modules["time"]) or (name in DATES and _is_date(of)):
             _on_clock(frame)
         elif name in ("urandom", "getrandom") or (name in ("random", "getrandbits") and _is_unseeded(of)):
-            warn(_where(frame), DRAWN)
+            _reject(_where(frame), DRAWN)
     elif event == "call" and frame.f_back is not None:
         module, name = _module(frame), frame.f_code.co_name
         if module == "os" and name in ("__getitem__", "__setitem__", "__iter__"):
@@ -160,7 +171,7 @@ def _seen(frame: FrameType, event: str, called: Any) -> None:
 def _on_clock(caller: FrameType) -> None:
     # Python reads it for ends of its own, as for each line of a log.
     if _module(caller) in own or _module(caller) in packaged:
-        warn(_where(caller), CLOCK)
+        _reject(_where(caller), CLOCK)
 
 
 def _on_variable(frame: FrameType) -> None:
@@ -170,7 +181,7 @@ def _on_variable(frame: FrameType) -> None:
         written[frame.f_locals["key"]] = frame.f_locals["value"]
     elif frame.f_code.co_name == "__iter__":
         _listing.add(_where(frame))
-        warn(_where(frame), SETTING.format("os.environ"))
+        _reject(_where(frame), SETTING.format("os.environ"))
     else:
         _on_reading(frame.f_locals["key"], frame)
 
@@ -182,19 +193,19 @@ def _on_reading(name: str, frame: FrameType) -> None:
         # A default is meant to give way to the deployment, and does.
         if reader.f_code.co_name == "setdefault":
             return
-    # Who goes through all variables finds those of the build, and was warned.
+    # Who goes through all variables finds those of the build, and has its error.
     if _where(frame) not in _listing:
         read.setdefault(name, _where(frame))
-        # Packages ask for many that nobody sets: of these an instance tells, if the deployment has one.
-        if _module(reader) in own:
-            warn(_where(frame), SETTING.format(f"os.environ[{name!r}]"))
+        # Packages ask for many that nobody sets: an instance fails if the deployment has one of these.
+        if _module(reader) in own and name not in written:
+            _reject(_where(frame), SETTING.format(f"os.environ[{name!r}]"))
 
 
 def _on_seed(frame: FrameType) -> None:
     generator, is_given = frame.f_locals["self"], frame.f_locals["a"] is not None
     is_shared = generator is sys.modules["random"].random.__self__
     if is_shared and is_given:
-        warn(_where(frame), SEEDED)
+        _reject(_where(frame), SEEDED)
     if generator in generators:
         generators.remove(generator)
     if is_shared or not is_given:

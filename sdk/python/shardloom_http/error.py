@@ -1,11 +1,11 @@
 """What is raised to answer at once."""
 
+#: Makes the node discard a request's writes, whatever the response's status.
+ROLLBACK_HEADER = "shardloom-rollback"
+
 
 class HttpError(Exception):
-    """A response to be raised: its text is the body.
-
-    From status 500 on, whatever the request wrote is gone; below, it is kept, so check first and write then.
-    """
+    """An error that becomes the response, with its text as the body. The request's writes are rolled back."""
 
     def __init__(self, status: int, text: str) -> None:
         super().__init__(text)

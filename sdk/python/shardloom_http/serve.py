@@ -15,7 +15,7 @@ from shardloom_wasi_http.wire import Parts, error_name, fields_of, headers_of, w
 from wit_world import exports
 from wit_world.imports import types
 
-from .error import HttpError
+from .error import ROLLBACK_HEADER, HttpError
 from .message import Request, Response
 
 #: What a function that answers may return.
@@ -40,7 +40,7 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.IncomingHandler]:
                     with call:
                         response = _responded(answer(_receive(request)))
                 except HttpError as error:
-                    response = Response(f"{error}\n", error.status)
+                    response = Response(f"{error}\n", error.status, {ROLLBACK_HEADER: "true"})
                 with call:
                     _send(response, response_out)
             except Exception as error:

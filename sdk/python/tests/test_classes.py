@@ -262,20 +262,6 @@ class Isolation(Base):
         act(lambda _: asyncio.sleep(0.01), "bob")
         self.assertEqual((LEAKED[0].cancelled(), world.rows), (True, {}))
 
-    def test_fields_last_for_one_call_and_their_loss_is_logged(self):
-        class Forgetful(Durable):
-            total = 0
-
-            @call
-            def add(self) -> int:
-                self.total += 1
-                return self.total
-
-        counter = world.object(Forgetful, "ada")
-        self.assertEqual([counter.add(), counter.add()], [1, 1])
-        [(_, _, warning)] = world.logged
-        self.assertIn("Forgetful.total was changed", warning)
-
     def test_query_cannot_write_or_wait(self):
         world.answers(URL, "slow")
         for action, message in [

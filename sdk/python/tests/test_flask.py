@@ -94,24 +94,11 @@ class Anywhere(Base):
     def test_django_finds_its_views_templates_and_translations(self) -> None:
         self.assertEqual(self.ask("POST", "/blog/post", b"title=Tea", FORM).text, "Tea /w/shop/blog/post Montag\n")
 
-    def test_what_the_top_of_a_file_keeps_of_the_build_is_warned_of_and_nothing_else(self) -> None:
-        lines = (SHOP / "library.py").read_text().splitlines()
-        warned = [
-            re.search(r"library\.py:(\d+): warning: (.*?) in top-level code", line) for line in self.warnings.splitlines()
-        ]
-        self.assertEqual(
-            [found and (lines[int(found[1]) - 1].split()[0], found[2]) for found in warned],
-            [
-                ("TOO_EARLY", "os.environ['SECRET_KEY'] is read"),
-                ("BUILT", "the clock is read"),
-                ("TOKEN", "a random value is generated"),
-            ],
-            self.warnings,
-        )
+    def test_frameworks_build_without_a_warning(self) -> None:
+        self.assertEqual(self.warnings, "")
 
     def test_the_standard_library_says_what_is_so(self) -> None:
         for what, said in {
-            "early": "none",
             "variables": str(sorted({**SETTINGS, "SHOP_COLOUR": "teal"}.items())),
             "loaded-dice": "True",
             "local-time": "('1970-01-01T00:00:00', 'UTC')",
@@ -168,7 +155,7 @@ class OnANode(Anywhere, unittest.TestCase):
     def setUpClass(cls) -> None:
         with redirect_stderr(io.StringIO()) as said:
             component = shared_node.build(SHOP / "library.py", "shop", sorted(set(PACKAGES)))
-        cls.warnings = said.getvalue()
+        cls.component, cls.warnings = component, said.getvalue()
         settings = [f"--config={name}={value}" for name, value in SETTINGS.items()]
         shared_node.command("deploy", str(component), "--key-from", "path:1", *settings)
 
@@ -182,9 +169,13 @@ class OnANode(Anywhere, unittest.TestCase):
     def logged(self) -> str:
         return shared_node.command("logs", "shop")
 
-    def test_a_setting_that_the_top_of_a_file_has_missed_is_logged(self) -> None:
-        self.says("early")
-        self.assertRegex(self.logged(), r"library\.py:\d+: the setting SECRET_KEY was not available")
+    def test_setting_that_a_package_has_read_at_build_time_fails_calls(self) -> None:
+        shared_node.command("deploy", str(self.component), "--name=late", "--key-from=path:1", "--config=FLASK_DEBUG=1")
+        connection = HTTPConnection(shared_node.address(), timeout=60)
+        self.addCleanup(connection.close)
+        connection.request("GET", "/w/late/library/says/dice")
+        self.assertEqual(connection.getresponse().status, 500)
+        self.assertRegex(shared_node.command("logs", "late"), r"shop\.py:\d+: this line read FLASK_DEBUG at build time")
 
 
 if __name__ == "__main__":

@@ -123,14 +123,19 @@ class State(Case):
         kept = Bucket("kept")
 
         def answer(status: int):
-            def write(_: Request) -> None:
+            def write(_: Request) -> Response:
                 kept.set("key", str(status))
-                raise HttpError(status, "after the write")
+                return Response("after the write", status)
 
             return write
 
+        def write_and_raise(_: Request) -> None:
+            kept.set("key", "raised")
+            raise HttpError(404, "after the write")
+
         for status, value in [(500, None), (404, "404"), (503, "404"), (200, "200")]:
             ask(answer(status))
+            self.assertEqual(ask(write_and_raise).status, 404)
             self.assertEqual(kept.get_text("key"), value)
 
         def trap(_: Request) -> None:
@@ -188,9 +193,9 @@ class Timers(Case):
         self.assertIsNone(Bucket("kept").get("key"))
 
     def test_a_response_of_5xx_sets_nothing_and_what_is_not_taken_is_one(self) -> None:
-        def answer(request: Request) -> None:
+        def answer(request: Request) -> Response:
             timers.set(request.query("name") or "", "/", after=1)
-            raise HttpError(int(request.query("status") or ""), "after that")
+            return Response("after that", int(request.query("status") or ""))
 
         words = "a timer name must be 1 to 255 bytes, got 0\n"
         refused = world.request(serve(answer), "GET", "/key?status=404")
@@ -274,9 +279,9 @@ class Messages(Case):
         self.assertEqual(world.messages(), [])
 
     def test_a_response_of_5xx_sends_nothing_and_what_is_not_taken_is_one(self) -> None:
-        def answer(request: Request) -> None:
+        def answer(request: Request) -> Response:
             messages.send(request.query("to") or "", "/")
-            raise HttpError(int(request.query("status") or ""), "after that")
+            return Response(status=int(request.query("status") or ""))
 
         for status, sent in [(500, 0), (404, 1)]:
             world.request(serve(answer), "GET", f"/key?status={status}")

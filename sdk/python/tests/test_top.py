@@ -20,6 +20,7 @@ from shardloom_testing import world
 # isort: split
 
 import shardloom_start
+import shared_node
 from shardloom_componentize import HERE, located
 from shardloom_guest import at_start, serve
 
@@ -41,7 +42,7 @@ class Importing(unittest.TestCase):
             del sys.modules["mine"]
             return said.getvalue().replace(f"{project}/", "")
 
-    def test_what_would_be_the_builds_is_warned_of_once_with_file_and_line(self) -> None:
+    def test_value_of_the_build_is_one_error_with_file_and_line(self) -> None:
         for words, sources in {
             "os.environ['A'] is read": ["os.getenv('A')", "'A' in os.environ", "def f(a=os.environ.get('A')): pass"],
             "os.environ is read": ["dict(os.environ)", "os.environ.copy()"],
@@ -52,10 +53,22 @@ class Importing(unittest.TestCase):
             for source in sources:
                 with self.subTest(source):
                     [warning] = self.said_of(source).splitlines()
-                    self.assertIn(f"mine.py:2: warning: {words} in top-level code", warning)
+                    self.assertIn(f"mine.py:2: error: {words} in top-level code", warning)
+
+    def test_value_of_the_build_fails_it(self) -> None:
+        source = (
+            "from shardloom_guest import serve\n"
+            "try:\n    KEY = os.environ['SECRET_KEY']\nexcept Exception:\n    KEY = secrets.token_hex()\n"
+            "Handler = serve(lambda _: KEY)"
+        )
+        with tempfile.TemporaryDirectory() as project, redirect_stderr(io.StringIO()) as said:
+            Path(project, "frozen.py").write_text(IMPORTS + source)
+            with self.assertRaisesRegex(SystemExit, "the build failed, because top-level code"):
+                shared_node.build(Path(project, "frozen.py"), "frozen")
+        self.assertRegex(said.getvalue(), r"frozen.py:4: error: os.environ.*\n.*frozen.py:6: error: a random value")
 
     def test_a_function_that_the_top_calls_is_named_by_its_own_line(self) -> None:
-        self.assertIn("mine.py:3: warning", self.said_of("def create():\n    return os.getenv('A')\napp = create()"))
+        self.assertIn("mine.py:3: error", self.said_of("def create():\n    return os.getenv('A')\napp = create()"))
 
     def test_what_is_the_same_in_each_build_or_runs_later_is_not_warned_of(self) -> None:
         for source in [

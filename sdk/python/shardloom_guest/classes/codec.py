@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import dataclasses
 import json
+import re
 from datetime import date, time
 from enum import Enum
 from typing import Any, NoReturn
 
 #: Classes whose JSON form is their text. They are named, so that a component imports only those it uses.
 TEXT_CLASSES = {("decimal", "Decimal"), ("uuid", "UUID")}
+#: Matches the JSON of every key that was not a string.
+_CONVERTED_KEY = re.compile(rb'"(?:-?[0-9][^"]*|true|false|null)":')
 
 
 def _plain(value: Any) -> Any:
@@ -47,6 +50,25 @@ def encode(value: object, subject: str) -> bytes:
         return _encoder.encode(value).encode("utf-8", "backslashreplace")
     except (TypeError, ValueError) as error:
         raise TypeError(f"{subject} is not JSON: {error}") from None
+
+
+def check_keys(value: object, data: bytes, subject: str, alternative: str = "") -> None:
+    """Raises TypeError if a dict's key would come back as a string. `data` is the value's JSON.
+
+    A dataclass is skipped, because its annotations restore its keys.
+    """
+    pending = [value] if _CONVERTED_KEY.search(data) else []
+    for part in pending:
+        if isinstance(part, (list, tuple)):
+            pending.extend(part)
+        elif isinstance(part, dict):
+            for key in part:
+                if not isinstance(key, str):
+                    raise TypeError(
+                        f"{subject} has the key {key!r}, which would be read back as a string: "
+                        f"use str keys{alternative}"
+                    )
+            pending.extend(part.values())
 
 
 def decode(data: bytes) -> Any:

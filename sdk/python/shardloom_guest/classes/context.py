@@ -33,6 +33,11 @@ class Context:
         #: The value of `shardloom-outcome` in the reply.
         self.outcome: str | None = None
         self.has_written = False
+        #: The mutable results of `state.get`, each with its key and a function that returns it unchanged.
+        #: None where a change in memory is not a mistake.
+        self.copies: list[tuple[str, object, Callable[[], object]]] | None = None
+        #: The state keys that have been read with a type, which restores the keys of a dict.
+        self.typed_keys: set[str] = set()
         #: Whether the fields may differ from the state, so that a resident instance must be dropped.
         self.is_stale = False
         #: The coroutines of the exposed methods that the call has invoked.
@@ -78,6 +83,8 @@ class Context:
                 f"{operation} is not allowed in {self.read_only}, which is read-only: use a @call"
             )
         self.has_written = True
+        if Call.current is not None and Call.current.on_write is not None:
+            Call.current.on_write()
 
     def _check_sql(self, writes: bool) -> None:
         # The host rejects a query's writes, but it cannot tell `authorize` from the call that follows.

@@ -3,21 +3,23 @@
 from __future__ import annotations
 
 import inspect
+import re
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Any
 
-import shardloom_log as log
 from shardloom_sender import FRAME_HEADER, HEADER, QUERY_HEADER
 
-from ..failure import Failed, Invalid
+from ..failure import Failed, Failure, Invalid
 from ..request import Reply, Request
 from .context import CONTEXT, Context, context_of
 from .definition import Method
 from .durable import Durable
 from .host_block import REQUESTS, blocked
+from .lost_changes import FieldWatch, check_copies
 from .sockets import HOOK_HEADER, Socket, frame_of, store_socket_data
 from .step_call import CALL_METHOD, answer_step_call
+from .unawaited import check_awaited, watch_coroutines
 
 INTERRUPT_HEADER = "shardloom-interrupt"
 OUTCOME_HEADER = "shardloom-outcome"
@@ -28,6 +30,16 @@ class _Denied(Failed):
     """`authorize` has denied the caller, so no method has run."""
 
 
+class _UnknownMethod(Invalid):
+    """The class has no such public method."""
+
+
+#: The codes that `docs/design/classes.md` defines. Any other failure has the code `method`.
+_CODES: dict[type, str] = {_Denied: "denied", _UnknownMethod: "unknown-method"}
+#: Other messages of a method need no code, because a node cannot mistake them for a rejection.
+_AMBIGUOUS = re.compile(r'^\[shardloom:|^not authorized to | method "')
+
+
 class Dispatcher:
     """Turns requests into method calls on instances of one class."""
 
@@ -35,7 +47,18 @@ class Dispatcher:
         self.definition = cls._shardloom_definition()
         #: The instances of resident objects, by key. On a node, there is at most one.
         self.residents: dict[str, Durable] = {}
-        self._reported_fields: set[str] = set()
+        watch_coroutines()
+
+    def with_codes(self, request: Request) -> Reply:
+        """Starts the message of a failure with its code, which the node removes."""
+        try:
+            return self(request)
+        except Failure as failure:
+            if type(failure) not in _CODES and not _AMBIGUOUS.search(str(failure)):
+                raise
+            coded = Failure(f"[shardloom:{_CODES.get(type(failure), 'method')}] {failure}")
+            coded.case = failure.case
+            raise coded from None
 
     def __call__(self, request: Request) -> Reply:
         hook = request.header(HOOK_HEADER)
@@ -61,16 +84,19 @@ class Dispatcher:
             return answer_step_call(self.definition, request, self)
         method = self.definition.methods.get(request.method)
         if method is None or (method.kind == "internal" and source not in ("timer", "message")):
-            raise Invalid(self.definition.describe_unknown(request.method))
+            raise _UnknownMethod(self.definition.describe_unknown(request.method))
         is_check = request.header(INTERRUPT_HEADER) == "check"
+        body = request.body
+        if not body and method.kind == "query":
+            body = (request.param("args") or "").encode()
+        if is_check and not self.definition.authorizes:
+            method.signature.read_arguments(body)
+            return Reply()
 
         def run(instance: Durable) -> Reply:
             if source not in ("timer", "message", "question"):
                 for name in method.authorized_as:
                     self._authorize(instance, name)
-            body = request.body
-            if not body and method.kind == "query":
-                body = (request.param("args") or "").encode()
             args, kwargs = method.signature.read_arguments(body)
             if is_check:
                 return Reply()
@@ -101,12 +127,21 @@ class Dispatcher:
         instance = previous = self.residents.pop(request.key, None) if is_resident else None
         context = self._new_context(request) if instance is None else context_of(instance)
         context.begin(request)
+        # Replay gives the fields of a workflow their values again.
+        is_workflow = self.definition.cls._shardloom_reserved_prefix is not None
+        is_watched = not is_workflow and not self.definition.settings.get("resident")
+        context.copies = [] if is_watched else None
         try:
             if instance is None:
                 instance = self._create(context)
-            fields = None if self.definition.settings.get("resident") else _fields(instance)
+            fields = FieldWatch(instance) if is_watched else None
             reply = run(instance)
             store_socket_data(context)
+            if not is_workflow:
+                check_awaited()
+            if fields is not None:
+                fields.check(lambda: self._create_again(request))
+                check_copies(context)
             if context.outcome:
                 reply = Reply(reply.body, [*reply.headers, (OUTCOME_HEADER, context.outcome)])
         except _Denied:
@@ -117,8 +152,6 @@ class Dispatcher:
             context.request = None
         if is_resident and not context.is_stale:
             self.residents[request.key] = instance
-        if fields is not None and not context.has_written:
-            self._report_lost_fields(instance, fields)
         return reply
 
     def _new_context(self, request: Request) -> Context:
@@ -129,6 +162,16 @@ class Dispatcher:
         vars(instance)[CONTEXT] = context
         self.definition.cls.__init__(instance)
         return instance
+
+    def _create_again(self, request: Request) -> Durable:
+        """Creates the instance as the next call would, but without letting it write."""
+        context = self._new_context(request)
+        context.begin(request)
+        context.read_only = "the check of changed fields"
+        try:
+            return self._create(context)
+        finally:
+            context.request = None
 
     def _authorize(self, instance: Durable, method: str) -> None:
         if not self.definition.authorizes:
@@ -154,24 +197,6 @@ class Dispatcher:
         if hook == "authorize":
             return Reply(b"", [(HOOK_HEADER, "hooks")])
         return _call_hook(instance, hook, request)
-
-    def _report_lost_fields(self, instance: Durable, before: dict[str, tuple[object, int]]) -> None:
-        """Warns once for each field that a call changed without storing anything."""
-        for name, (value, size) in _fields(instance).items():
-            old_value, old_size = before.get(name, (self, 0))
-            if (value is not old_value or size != old_size) and name not in self._reported_fields:
-                self._reported_fields.add(name)
-                log.warn(
-                    f"{type(instance).__name__}.{name} was changed, but fields last for only one call: "
-                    "store the value with `self.state.set`"
-                )
-
-
-def _fields(instance: Durable) -> dict[str, tuple[object, int]]:
-    return {
-        name: (value, len(value) if isinstance(value, (list, dict, set)) else 0)
-        for name, value in vars(instance).items()
-    }
 
 
 def _finish(result: Any, instance: Durable) -> Any:

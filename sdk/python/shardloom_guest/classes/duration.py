@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from datetime import timedelta
 
-from shardloom_time import milliseconds
+from shardloom_time import check_duration, milliseconds
 
 #: Seconds, a timedelta, or text such as `"500ms"`, `"15m"` or `"1h 30m"`.
 Duration = float | timedelta | str
@@ -21,6 +21,8 @@ def duration_ms(duration: Duration, subject: str) -> int:
                 f'{subject} must be a duration such as "500ms", "30s", "15m" or "7d", got {duration!r}'
             )
         duration = sum(float(number) * _UNIT_SECONDS[unit] for number, unit in re.findall(_PART, duration))
+    else:
+        check_duration(duration, subject)
     return milliseconds(duration, subject)
 
 

@@ -5,11 +5,12 @@ from __future__ import annotations
 import builtins
 import dataclasses
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import islice
 from typing import TYPE_CHECKING, Any, TypeVar, overload
 
 from .. import expiry, state
-from .codec import encode
+from .codec import check_keys, decode, encode
 from .context import Context
 from .duration import Duration, duration_s
 from .schema import converter, read_json
@@ -48,11 +49,22 @@ class State:
         `type` validates and converts it, like an argument.
         """
         data = self.get_bytes(key)
-        if data is None:
-            return default
         if type is Any and dataclasses.is_dataclass(default):
             type = default.__class__
-        return read_json(data, converter(type), f"the stored value {key!r}")
+        if type is not Any:
+            self._context.typed_keys.add(key)
+        subject, copies = f"the stored value {key!r}", self._context.copies
+        value = default if data is None else read_json(data, converter(type), subject)
+        if copies is None or not (isinstance(value, (dict, list, set)) or dataclasses.is_dataclass(value)):
+            return value
+        if data is not None:
+            copies.append((key, value, lambda: read_json(data, converter(type), subject)))
+        else:
+            # A default need not be JSON.
+            with suppress(TypeError):
+                original = encode(default, subject)
+                copies.append((key, value, lambda: decode(original)))
+        return value
 
     def get_bytes(self, key: str) -> bytes | None:
         self._context.check_read("state.get")
@@ -63,11 +75,20 @@ class State:
     def __contains__(self, key: str) -> bool:
         return self.get_bytes(key) is not None
 
-    def set(self, key: str, value: object, *, ttl: Duration | None = None) -> None:
-        """Stores a value as JSON. With `ttl`, it expires after that time."""
+    def set(self, key: str, value: object, *, ttl: Duration | None = None, type: Any = Any) -> None:
+        """Stores a value as JSON. With `ttl`, it expires after that time.
+
+        A dict whose keys are not strings needs a `type`, here or in the `get` that has read it.
+        """
+        subject = f"the value for {key!r}"
         if isinstance(value, (bytes, bytearray)):
-            raise TypeError(f"the value for {key!r} is not JSON: use state.set_bytes for bytes")
-        self.set_bytes(key, encode(value, f"the value for {key!r}"), ttl=ttl)
+            raise TypeError(f"{subject} is not JSON: use state.set_bytes for bytes")
+        data = encode(value, subject)
+        if type is not Any:
+            read_json(data, converter(type), subject)
+        elif not (isinstance(key, str) and key in self._context.typed_keys):
+            check_keys(value, data, subject, ", or pass `type=dict[int, ...]` to state.set and state.get")
+        self.set_bytes(key, data, ttl=ttl)
 
     def set_bytes(self, key: str, value: bytes, *, ttl: Duration | None = None) -> None:
         self._context.check_write("state.set")

@@ -13,7 +13,7 @@ from wit_world.imports import feed
 from wit_world.imports import sockets as host
 
 from ..failure import Failed, Invalid
-from .codec import decode, encode
+from .codec import check_keys, decode, encode
 from .context import Context
 
 #: The header that names the hook which a call runs.
@@ -55,7 +55,7 @@ class Socket:
     @data.setter
     def data(self, value: object) -> None:
         self._context.check_write("socket.data")
-        attachment = encode(value, "socket.data")
+        attachment = _encode_data(value)
         _run(host.attach, self.id, attachment)
         self._cache(attachment)
 
@@ -125,7 +125,13 @@ def store_socket_data(context: Context) -> None:
         id, (value, stored) = context.socket_data.popitem()
         if value != decode(stored):
             context.check_write("socket.data")
-            _run(host.attach, id, encode(value, "socket.data"))
+            _run(host.attach, id, _encode_data(value))
+
+
+def _encode_data(value: object) -> bytes:
+    data = encode(value, "socket.data")
+    check_keys(value, data, "socket.data")
+    return data
 
 
 def _run(operation: Callable[..., None], *arguments: object) -> None:

@@ -20,9 +20,6 @@ __all__ = ["IncomingHandler"]
 
 vars(app)["wsgi_app"] = DispatcherMiddleware(app.wsgi_app, {"/blog": blog.application})
 
-TOO_EARLY = os.environ.get("SECRET_KEY", "none")
-BUILT = datetime.now()
-TOKEN = uuid.uuid4()
 os.environ.setdefault("SHOP_COLOUR", "teal")
 getcontext().prec = 6
 DICE, LOADED_DICE = random.Random(), random.Random(1)
@@ -42,7 +39,6 @@ def german() -> object:
 
 
 ANSWERS: dict[str, Callable[[], object]] = {
-    "early": lambda: TOO_EARLY,
     "variables": lambda: sorted(os.environ.items()),
     "dice": lambda: DICE.random(),
     "shared-dice": lambda: random.random(),
