@@ -1,5 +1,5 @@
 // The lifetime of an asynchronous call. It owns the timeouts, requests and bodies that its code starts, and
-// cancels them when it ends, so that they neither block the object nor resume in a later call.
+// cancels what is left of them when it ends, so that they neither block the object nor resume in a later call.
 
 /// <reference path="./engine.d.ts" />
 
@@ -7,7 +7,8 @@ import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
 
 import { context, owningCall } from "./context.js";
 import { endBy } from "./mistake.js";
-import { reportUnhandled, unhandled } from "./rejections.js";
+import { reportUnhandled, uncaught, unhandled } from "./rejections.js";
+import { RequestQueue } from "./request-queue.js";
 
 /** The duration of the wait that detects an empty microtask queue. The host completes it only after that. */
 export const PROBE_NS = 1n;
@@ -76,6 +77,7 @@ export function whenIdle() {
 
 /** Starts a call, and makes it the context of the running code. */
 export function beginCall() {
+  uncaught.clear();
   latest = new Call();
   context.current = { call: latest };
   return latest;
@@ -115,8 +117,10 @@ export class Call {
   hasEnded = false;
   /** @type {CallSeries | undefined} */
   series;
-  /** @type {string | undefined} The host of a request that had no response when the call ended. */
-  cancelledRequest;
+  /** Whether `finish` has yet to run. Workers, workflow turns and background work have rules of their own. */
+  isStrict = true;
+  /** @type {Map<unknown, string> | undefined} The timeouts that the handler's own code has set since its last wait, with their places. */
+  freshTimeouts;
   /** @type {((subject: string) => void) | undefined} Runs before each `fetch` and SQL statement, and throws to forbid it. */
   guard;
   /** @type {import("./sql/transaction.js").Savepoint[] | undefined} The open SQL savepoints. */
@@ -164,6 +168,42 @@ export class Call {
   }
 
   /**
+   * Completes the work that the handler has not awaited, or throws so that the call does not commit half of it.
+   *
+   * @returns {Promise<void> | undefined}
+   */
+  finish() {
+    return this.isStrict ? this.#finish() : undefined;
+  }
+
+  async #finish() {
+    await this.expectNoError();
+    const queue = RequestQueue.of(this);
+    // The unread body of a response that the handler has awaited may never end.
+    if (queue.unanswered.size > 0) {
+      for (let requests; (requests = queue.whenEmpty()); await this.expectNoError()) await requests;
+    }
+    this.isStrict = false;
+    const [place] = this.freshTimeouts?.values() ?? [];
+    if (place === undefined) return;
+    throw new Error(`the timeout at ${place} would never run, because its call has ended: await it, clear it, use a timer, or give the class the setting background`);
+  }
+
+  /** Lets the pending continuations run, and throws the first error that none of them has handled. */
+  async expectNoError() {
+    await whenIdle();
+    if (uncaught.size === 0) return;
+    const [first] = uncaught;
+    reportUnhandled();
+    throw first;
+  }
+
+  /** Records that the call's timeouts may have served as deadlines, which are often left pending. */
+  noteWait() {
+    this.freshTimeouts = undefined;
+  }
+
+  /**
    * Awaits a host operation. The result never settles if the call ends first.
    *
    * @template T
@@ -174,7 +214,7 @@ export class Call {
     this.#pending++;
     return new Promise((resolve, reject) => {
       operation.then(
-        (value) => this.#deliver(resolve, value),
+        (value) => (this.noteWait(), this.#deliver(resolve, value)),
         (error) => this.#deliver(reject, error),
       );
     });

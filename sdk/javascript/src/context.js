@@ -14,9 +14,9 @@
  *
  * `isHousekeeping` is true while timeouts that have outlived their call run. `housekeeping.js` sets `runOverdue`, so
  * that it is bundled only with `setTimeout`. `resumptions` counts the continuations that have run. Tests set `whenIdle`,
- * because Node.js does not count them.
+ * because Node.js does not count them, and `callerPlace`, because its stacks show the SDK.
  *
- * @type {{ current: Frame, isHousekeeping: boolean, resumptions: number, runOverdue?: () => boolean, whenIdle?: () => Promise<void> }}
+ * @type {{ current: Frame, isHousekeeping: boolean, resumptions: number, runOverdue?: () => boolean, whenIdle?: () => Promise<void>, callerPlace?: () => string | undefined }}
  */
 export const context = { current: {}, isHousekeeping: false, resumptions: 0 };
 

@@ -54,12 +54,11 @@ async function fetched(call, input, init, stack) {
       headers.delete("content-length");
       if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.set("content-length", content.length);
     }
-    const release = call.defer(() => void (call.cancelledRequest ??= url.host));
     const sent = queue.request(signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf));
     queue.unanswered.add(sent);
     const answer = await sent.finally(() => {
       queue.unanswered.delete(sent);
-      release();
+      call.noteWait();
     });
     const location = answer.headers.find(([name]) => name === "location")?.[1];
     if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") {

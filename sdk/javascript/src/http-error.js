@@ -1,9 +1,9 @@
 // What a component of wasi:http throws to answer at once.
 
-/**
- * A response to be thrown: its message is the body. From 500 on, whatever the request wrote is gone; below, it is kept, so check
- * first and write then.
- */
+/** Makes the node discard a request's writes, whatever the response's status. */
+export const ROLLBACK_HEADER = "shardloom-rollback";
+
+/** An error that becomes the response, with its message as the body. The request's writes are rolled back. */
 export class HttpError extends Error {
   constructor(status, message) {
     super(message);

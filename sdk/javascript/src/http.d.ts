@@ -97,10 +97,7 @@ export type Answer = Response<Bytes | null | AsyncIterable<Uint8Array>> | FetchR
  */
 export function serve(answer: (request: Request) => Answer | Promise<Answer>): Handler;
 
-/**
- * A response to be thrown: its message is the body. From status 500 on, whatever the request wrote is gone; below, it is kept, so
- * check first and write then.
- */
+/** An error that becomes the response, with its message as the body. The request's writes are rolled back. */
 export class HttpError extends Error {
   constructor(status: number, message: string);
   readonly status: number;

@@ -75,7 +75,7 @@ export type Answer = Reply | Bytes | void;
  * A Failure that the function throws refuses the request; anything else that it throws is logged and traps.
  */
 export function serve(answer: (request: Request) => Answer): Handler;
-/** An async function is one transaction too. Timeouts and requests that are pending when it returns are cancelled. */
+/** An async function is one transaction too. It waits for unawaited requests, and fails if unawaited work throws. */
 export function serve(answer: (request: Request) => Answer | PromiseLike<Answer>): AsyncHandler;
 /** The same of a table of functions by the request's method; another method is invalid. */
 export function methods(table: Record<string, (request: Request) => Answer>): Handler;

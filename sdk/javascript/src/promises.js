@@ -4,7 +4,7 @@
 import { currentCall } from "./call.js";
 import { context } from "./context.js";
 import { report } from "./mistake.js";
-import { unhandled } from "./rejections.js";
+import { noteHandled, noteUncaught, unhandled } from "./rejections.js";
 
 /** @typedef {import("./context.js").Frame} Frame */
 
@@ -42,7 +42,7 @@ const HOOKS = {
   caught(frame, reason) {
     context.current = frame;
     context.resumptions++;
-    unhandled.delete(reason);
+    noteHandled(reason);
     return reason;
   },
 
@@ -50,8 +50,10 @@ const HOOKS = {
   rejected(reason) {
     // Top-level `await` is not instrumented, so handlers in top-level code would go unnoticed.
     const call = currentCall();
-    if (call !== undefined) unhandled.add(reason);
-    call?.check();
+    if (call === undefined) return reason;
+    unhandled.add(reason);
+    noteUncaught(reason);
+    call.check();
     return reason;
   },
 
@@ -101,7 +103,7 @@ const PROTOTYPE = {
     return then.call(this, typeof onFulfilled === "function" ? (value) => react(frame, onFulfilled, value) : undefined, (reason) => {
       if (typeof onRejected !== "function") throw HOOKS.rejected(reason);
       if (onlyForwards) HOOKS.rejected(reason);
-      else unhandled.delete(reason);
+      else noteHandled(reason);
       return react(frame, onRejected, reason);
     });
   },
@@ -112,6 +114,7 @@ Object.assign(Promise.prototype, PROTOTYPE);
 for (const name of ["all", "any", "race", "reject", "try", "withResolvers"]) {
   const apply = (/** @type {Function} */ method, /** @type {unknown} */ self, /** @type {unknown[]} */ values) => {
     const result = Reflect.apply(method, self, values);
+    if (name === "race") currentCall()?.noteWait();
     if (self === Promise) HOOKS.created(name === "withResolvers" ? result.promise : result);
     return result;
   };
@@ -128,6 +131,7 @@ globalThis.queueMicrotask = function queueMicrotask(callback) {
     try {
       callback();
     } catch (error) {
+      noteUncaught(error);
       report("uncaught exception", error);
     }
   });

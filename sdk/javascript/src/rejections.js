@@ -1,5 +1,6 @@
 // Unhandled promise rejections. QuickJS does not expose them, so `promises.js` tracks them by their reason.
 
+import { context } from "./context.js";
 import { report } from "./mistake.js";
 
 /**
@@ -9,7 +10,29 @@ import { report } from "./mistake.js";
  */
 export const unhandled = new Set();
 
-/** Logs and forgets them. */
+/**
+ * The errors of the running call that nothing has handled, even if they have been logged.
+ *
+ * @type {Set<unknown>}
+ */
+export const uncaught = new Set();
+
+/**
+ * Counts an error against the running call, unless it comes from code that an earlier call has started.
+ *
+ * @param {unknown} error
+ */
+export function noteUncaught(error) {
+  if (!context.isHousekeeping && !context.current.call?.hasEnded) uncaught.add(error);
+}
+
+/** @param {unknown} reason */
+export function noteHandled(reason) {
+  unhandled.delete(reason);
+  uncaught.delete(reason);
+}
+
+/** Logs and forgets the unhandled rejections. */
 export function reportUnhandled() {
   const reasons = [...unhandled];
   unhandled.clear();

@@ -1,6 +1,7 @@
 // Code outside of functions. It runs while the component is built, and what it leaves in memory is in every instance. So it has no
 // call, and no deployment. Where it reads a setting, the clock or random numbers, the build has it run at the start of each instance instead.
 
+import { callerPlace, ownCallerPlace } from "./caller-place.js";
 import { context, owningCall } from "./context.js";
 
 /** The marker that the build looks for in an error. JSON with `deferral` and `notes` follows it. */
@@ -59,27 +60,11 @@ export function expectInstance(action, includesPackages) {
   if (place !== undefined && (includesPackages || !place.includes("node_modules"))) deferral = `${place} ${action}`;
 }
 
-/** Returns the file and line of the innermost caller outside the SDK. */
-function callerPlace() {
-  const limit = Error.stackTraceLimit;
-  // The SDK's own frames are hidden, but count towards the limit.
-  Error.stackTraceLimit = 64;
-  const { stack } = new Error();
-  Error.stackTraceLimit = limit;
-  return /\(([^()]+:\d+)\)/.exec(stack)?.[1];
-}
-
-/** Like `callerPlace`, but returns undefined if the caller is a package. */
-export function ownCallerPlace() {
-  const place = (context.callerPlace ?? callerPlace)();
-  return place?.includes("node_modules") ? undefined : place;
-}
-
 /** Notes that the handler's own code takes something from the build that looks as if it were the instance's. */
 export function noteAtBuild(words) {
   if (starting !== "build") return;
-  const place = callerPlace();
-  if (place !== undefined && !place.includes("node_modules")) notes.add(`${place} ${words}`);
+  const place = ownCallerPlace();
+  if (place !== undefined) notes.add(`${place} ${words}`);
 }
 
 /** Ends a build that has something to hear, also where the handler has caught the first error. */

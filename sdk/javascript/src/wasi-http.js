@@ -7,7 +7,7 @@ import { TAKE_CONTENT, sourceOf } from "./chunks.js";
 import { Failure } from "./failure.js";
 import { FetchError } from "./fetch-error.js";
 import { HOP_BY_HOP } from "./header-pairs.js";
-import { HttpError } from "./http-error.js";
+import { HttpError, ROLLBACK_HEADER } from "./http-error.js";
 import { Response } from "./http-message.js";
 import { endBy, report } from "./mistake.js";
 import { IncomingBody, OutgoingBody, fieldsOf, pairsOf } from "./wasi-message.js";
@@ -15,7 +15,7 @@ import { IncomingBody, OutgoingBody, fieldsOf, pairsOf } from "./wasi-message.js
 /**
  * Creates the component's export. `answer` takes the request's head, its `IncomingBody` and `waitUntil`. The call lasts
  * until the response body has been written, and the promises passed to `waitUntil` have settled. With `repliesEarly`, the
- * body ends without waiting for them.
+ * body ends without waiting for them, and unawaited work is treated as on workerd.
  */
 export function handlerOf(answer, { repliesEarly = false } = {}) {
   return { handle: (incoming) => new Promise((respond, fail) => serveRequest(incoming, answer, respond, repliesEarly).catch(fail)) };
@@ -27,6 +27,7 @@ async function serveRequest(incoming, answer, respond, repliesEarly) {
   const busy = runHousekeeping();
   if (busy !== undefined) await busy;
   const call = beginCall();
+  call.isStrict = !repliesEarly;
   try {
     const head = headOf(incoming);
     const errorOf = ({ tag }) => new HttpError(400, `the request body is incomplete (${tag})`);
@@ -34,7 +35,7 @@ async function serveRequest(incoming, answer, respond, repliesEarly) {
     const content = new IncomingBody(call, incoming, (outcome) => http.Request.consumeBody(incoming, outcome), errorOf, Number(length));
     const tasks = [];
     const waitUntil = (task) => void tasks.push(Promise.resolve(task).catch(reportTaskFailure));
-    const [response, body] = await call.until(responseTo(call, () => answer(head, content, waitUntil)));
+    const [response, body] = await call.until(responseTo(call, () => answer(head, content, waitUntil), tasks));
     respond(response);
     await call.until(body.write(repliesEarly ? [] : tasks).catch((error) => report("the response body failed", error)));
     if (repliesEarly) for (const task of tasks) await call.until(task, false).catch(reportTaskFailure);
@@ -55,12 +56,16 @@ function headOf(incoming) {
   };
 }
 
-async function responseTo(call, answer) {
+async function responseTo(call, answer, tasks) {
   try {
-    return hostResponse(call, partsOf(await answer()));
+    const parts = partsOf(await answer());
+    // A task or a streamed body continues the handler's work.
+    const isComplete = tasks.length === 0 && parts.body instanceof Uint8Array;
+    if (call.isStrict) await (isComplete ? call.finish() : call.expectNoError());
+    return hostResponse(call, parts);
   } catch (error) {
     const status = statusOf(error);
-    if (status !== undefined) return hostResponse(call, new Response(`${error.message}\n`, { status }));
+    if (status !== undefined) return hostResponse(call, new Response(`${error.message}\n`, { status, headers: [[ROLLBACK_HEADER, "true"]] }));
     endBy(error);
     throw error;
   }

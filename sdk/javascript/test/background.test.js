@@ -40,6 +40,13 @@ class Editor extends Durable {
   @call notify() {
     void fetch(API).then(() => fetch(API)).then((response) => response.text()).then((text) => this.note(text));
   }
+  @call plan(delays) {
+    const start = Date.now();
+    for (const delay of delays) setTimeout(() => this.note([delay, Math.round((new Date() - start) / 1000)]), delay);
+  }
+  @call poll() {
+    setTimeout(() => (this.note("poll"), this.poll()), 100);
+  }
   @call reject() {
     throw new Invalid("no");
   }
@@ -78,10 +85,26 @@ describe("a background class (F12)", () => {
     assert.deepEqual([notes(), world.fetched().length], [["sent"], 2]);
   });
 
+  it("runs the timeouts of the next ten seconds in a flush, in order and at their times", async () => {
+    await editor.plan([9000, 11_000, 2000]);
+    await editor.$evict();
+    await world.advance("2m");
+    assert.deepEqual(notes(), [[2000, 2], [9000, 9], "reset"]);
+  });
+
+  it("runs no interval early in a flush, and ends a chain of timeouts", async () => {
+    await editor.repeat();
+    await world.advance("35s");
+    await editor.poll();
+    await editor.$evict();
+    await world.advance("2m");
+    assert.deepEqual(notes(), ["poll", "poll", "poll", "reset"]);
+  });
+
   for (const [cause, act, expected] of [
-    ["a move", () => editor.$evict(), ["reset"]],
-    ["a deploy", () => world.object(class extends Editor {}, "k").join(), ["reset"]],
-    ["a rejected call", () => assert.rejects(editor.reject(), Invalid), ["reset"]],
+    ["a move", () => editor.$evict(), ["a"]],
+    ["a deploy", () => world.object(class extends Editor {}, "k").join(), ["a"]],
+    ["a rejected call, which only a node can undo", () => assert.rejects(editor.reject(), Invalid), ["reset"]],
     ["an unauthorized call", () => assert.rejects(world.object(Editor, "k", { caller: "token:denied" }).join()), ["a"]],
   ]) {
     it(`has ${expected} after ${cause}`, async () => {

@@ -47,7 +47,8 @@ async function freePort() {
 async function deploy(name, ...words) {
   const component = join(home, `${name}.wasm`);
   await run(process.execPath, here("../bin/componentize.js"), here(`deployed/${name}.ts`), "--out", component);
-  await run(BINARY, "deploy", component, ...words);
+  // A call that computes runs at a low priority, so on a busy machine it can outlast the default timeout.
+  await run(BINARY, "deploy", component, "--timeout", "5m", ...words);
 }
 
 before(async () => {
@@ -108,6 +109,52 @@ test("a fence stops requests with effects, and a call that has sent one is not r
   assert.deepEqual([received, await callShop("paid", "")], [["POST", "GET"], null]);
   await run(BINARY, "unfence", "shop");
   assert.equal(await pay("/", "POST"), 200);
+});
+
+test("a class's call commits nothing if a helper throws without await", async () => {
+  const paid = await callShop("paid", "");
+  assert.deepEqual([(await callShop("transfer", "")).code, await callShop("paid", "")], ["not-found", paid]);
+});
+
+test("a thrown HttpError rolls back its request", async () => {
+  for (let count = 0; count < 2; count++) {
+    const response = await fetch(`${node}/w/sender/key`, { method: "PUT" });
+    assert.deepEqual([response.status, await response.text(), response.headers.get("shardloom-rollback")], [404, "debit 1\n", null]);
+  }
+});
+
+let draftDeployed;
+
+async function callDraft(key, method, ...values) {
+  await (draftDeployed ??= deploy("draft"));
+  const response = await fetch(`${node}/v1/call/draft/${key}?method=${method}`, { method: "POST", body: JSON.stringify(values) });
+  assert.equal(response.headers.get("shardloom-timeouts"), null);
+  return response.ok ? JSON.parse((await response.text()) || "null") : response.status;
+}
+
+const redeployDraft = (...flags) => run(BINARY, "deploy", join(home, "draft.wasm"), ...flags);
+
+for (const [cause, drop] of Object.entries({
+  deploy: () => redeployDraft("--config", "BUILD=2"),
+  fence: () => run(BINARY, "fence", "draft").then(() => run(BINARY, "unfence", "draft")),
+  undeploy: () => run(BINARY, "undeploy", "draft", "--yes").then(() => redeployDraft()),
+  edit: () => run(BINARY, "state", "draft", "edit", "--set", "other=1"),
+})) {
+  test(`a debounced save keeps acknowledged edits, and no rejected ones: ${cause}`, async () => {
+    for (const word of ["a", "b"]) {
+      await callDraft(cause, "type", word);
+      assert.deepEqual([await callDraft(cause, "reject"), await callDraft(cause, "reject")], [400, 400]);
+    }
+    await drop();
+    assert.deepEqual([await callDraft(cause, "inMemory"), await callDraft(cause, "saved")], [["a", "b"], ["a", "b"]]);
+  });
+}
+
+test("an erasure discards a debounced save", async () => {
+  await callDraft("erased", "type", "a");
+  await run(BINARY, "erase", "draft", "erased", "--yes");
+  await redeployDraft("--config", "BUILD=3");
+  assert.deepEqual(await callDraft("erased", "inMemory"), []);
 });
 
 test("an integer argument comes back unchanged, or is invalid", async () => {
@@ -223,7 +270,9 @@ test("an async handler behaves the same on a cluster and in tests", async () => 
     rollBack: 409,
     leave: null,
     resume: [ended, ended],
-    stored: ["own"],
+    unawaitedRequest: null,
+    deadline: "cached",
+    stored: ["own", "sent ab"],
     tokens: "first",
     upload: ["ab", null],
     notify: 40,
@@ -250,8 +299,12 @@ test("pending timeouts and unread responses neither block the object nor cost it
   assert.deepEqual([await called("abandon"), await called("count")], [before + 1, before + 2]);
 });
 
-test("unhandled rejections are logged with their line, and a stalled call fails", async () => {
-  assert.deepEqual([await called("lose"), await called("stall")], [null, 500]);
+test("a call commits nothing if work that it has not awaited fails or would never run", async () => {
+  const stored = await called("stored");
+  const outcomes = { unawaitedRejection: 409, unawaitedTimeout: 500, lose: 500, lateHandler: "RangeError", stall: 500 };
+  for (const [method, outcome] of Object.entries(outcomes)) assert.equal(await called(method), outcome, method);
+  assert.deepEqual(await called("stored"), stored);
+  await logOf("waiting", /the timeout at .*waiting\.ts:\d+ would never run/);
   const log = await logOf("waiting", /the call can never finish/);
   const reported = Array.from(log.matchAll(/unhandled promise rejection: (.*)\n.*waiting\.ts:\d+/g), ([, error]) => error.replace("Error: lost ", ""));
   assert.deepEqual(reported.sort(), ["after a return", "after then", "directly", "in all", "in an executor"]);

@@ -115,14 +115,18 @@ test("keys are read over all pages", () => {
   assert.deepEqual([keys.length, keys[0], keys.at(-1)], [2500, "0000", "2499"]);
 });
 
-test("a response of 5xx and a trap take back what was written, another keeps it", async () => {
+test("a 5xx response, a thrown HttpError and a trap roll back, and other responses commit", async () => {
   const kept = bucket("kept");
   for (const [status, value] of [[500, undefined], [404, "404"], [503, "404"], [200, "200"]]) {
     await ask(() => {
       kept.set("key", String(status));
+      return new Response("after the write", { status });
+    });
+    const thrown = await ask(() => {
+      kept.set("key", "thrown");
       throw new HttpError(status, "after the write");
     });
-    assert.equal(kept.getText("key"), value);
+    assert.deepEqual([thrown.status, kept.getText("key")], [status, value]);
   }
   const trap = () => {
     kept.set("key", "gone");
@@ -215,7 +219,7 @@ test("a timer that is refused is set aside, and one that fails is tried again", 
 test("a response of 5xx sets no timer, and one that is not taken is such a response", async () => {
   const handler = serve((request) => {
     timers.set(request.query("name") ?? "", { after: 1 }, "/");
-    throw new HttpError(Number(request.query("status")), "after that");
+    return new Response("after that", { status: Number(request.query("status")) });
   });
   const refused = await world.request(handler, "GET", "/key?status=404");
   const words = "a timer name must be 1 to 255 bytes, got 0\n";
@@ -253,7 +257,7 @@ test("a message of 4xx is over, and one of 5xx is tried again before the others 
 test("a response of 5xx sends no message, and one that is not taken is such a response", async () => {
   const handler = serve((request) => {
     messages.sendTo(request.segments[0], "key", "/");
-    throw new HttpError(Number(request.query("status")), "after that");
+    return new Response("after that", { status: Number(request.query("status")) });
   });
   world.grants = ["call:billing"];
   const refused = await world.request(handler, "GET", "/other?status=404");

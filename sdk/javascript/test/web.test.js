@@ -71,7 +71,7 @@ test("a random UUID is one, and the console writes into the log", () => {
 
 test("what a guest has not is missing in its tests, too, and is there again after them", () => {
   world.reset();
-  const identical = serve(() => String([Request === OwnRequest, URL === OwnURL, typeof setTimeout(() => {}, 1).toJSON()]));
+  const identical = serve(() => String([Request === OwnRequest, URL === OwnURL, typeof setTimeout(() => {}, 1).close().toJSON()]));
   assert.equal(world.call(identical, "key").text, "true,true,number");
   assert.deepEqual([Request === OwnRequest, URL === OwnURL], [false, false]);
   const zoned = serve(() => new Date(0).toLocaleString("en", { timeZone: "Europe/Berlin" }));

@@ -2,7 +2,7 @@
 
 /// <reference types="node" />
 
-import { define } from "../src/class/definition.js";
+import { WAKE, define } from "../src/class/definition.js";
 import { handlerFor } from "../src/class/dispatch.js";
 import { Durable } from "../src/class/durable.js";
 import { millisecondsOf } from "../src/class/duration.js";
@@ -31,6 +31,7 @@ const FAILURES = { invalid: Invalid, "not-found": NotFound, conflict: Conflict, 
  * @property {ClassHost} classes
  * @property {{ isAsked?: boolean, dropsInstance?: boolean, onCommit?: () => void, clock: import("./clock.js").Clock }} underWay
  * @property {() => number} now
+ * @property {(key: string) => { name: string }[]} timers
  * @property {(key: string, statement: string, ...parameters: unknown[]) => object[]} sql
  * @property {(word: string, ...values: unknown[]) => (Uint8Array | undefined)[]} begin
  * @property {(handler: object, call: object, request: Request) => Generator<unknown, Reply, unknown>} handle
@@ -72,8 +73,31 @@ export class ClassHost {
     return definition;
   }
 
+  /**
+   * Flushes the running version's instances, unless it is this class.
+   *
+   * @param {Function} Class
+   */
+  async flushBeforeDeploy(Class) {
+    if (this.#version?.definition.Class === Class) return;
+    for (const key of [...this.#residents.keys()]) if (this.#hasTimeouts(key)) await this.#flush(key);
+  }
+
   /** @param {string} key */
   evict(key) {
+    return this.#hasTimeouts(key) ? this.#world.inTurn(() => this.#flush(key)) : void this.#residents.delete(key);
+  }
+
+  /** @param {string} key */
+  #hasTimeouts(key) {
+    return this.#residents.has(key) && this.#world.timers(key).some(({ name }) => name === WAKE);
+  }
+
+  /** @param {string} key */
+  async #flush(key) {
+    /** @type {[string, string][]} */
+    const headers = [["shardloom-from", `timer ${WAKE}`], ["shardloom-flush", "true"]];
+    await this.start("begin", { key, method: WAKE, headers, body: new Uint8Array() });
     this.#residents.delete(key);
   }
 

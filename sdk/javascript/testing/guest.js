@@ -1,6 +1,7 @@
 // While a handler under test runs, this process has no more than a guest has.
 
 import { nextTick } from "node:process";
+import { pathToFileURL } from "node:url";
 import { promiseHooks } from "node:v8";
 
 import * as globals from "shardloom-test:globals";
@@ -56,6 +57,20 @@ promiseHooks.createHook({
 
 // A tick that a microtask schedules runs once no microtask is left.
 context.whenIdle = () => Promise.resolve().then(() => new Promise((resolve) => nextTick(resolve)));
+
+/** The prefixes of the stack frames that a component hides. */
+const HIDDEN_FRAMES = ["node:", new URL("../src/", import.meta.url).href, new URL("./", import.meta.url).href];
+context.callerPlace = () => {
+  const places = Array.from(new Error().stack.matchAll(/^ +at (?:.* \()?(\S+:\d+):\d+\)?$/gm), ([, place]) => (place.startsWith("/") ? pathToFileURL(place).href : place));
+  return places.find((place) => !HIDDEN_FRAMES.some((prefix) => place.startsWith(prefix)));
+};
+
+// As in `src/promises.js`. It is not undone after a call, because workflows wrap this function in turn.
+const { race } = Promise;
+Promise.race = function (values) {
+  context.current.call?.noteWait();
+  return race.call(this, values);
+};
 
 const enqueue = queueMicrotask;
 function queueInContext(callback) {

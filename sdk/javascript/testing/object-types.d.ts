@@ -43,6 +43,6 @@ export type TestObject<T extends AnyDurable> = {
   $state(): Record<string, unknown>;
   /** Runs a statement on the object's database, commits it, and returns its rows. It applies no migrations. */
   $sql<Row extends object = SqlRow>(statement: string, ...parameters: SqlParameter[]): Row[];
-  /** Drops a resident object's memory, as a node may do at any time. */
-  $evict(): void;
+  /** Drops a resident object's memory, as a node may do at any time. Its timeouts that are due soon run first. */
+  $evict(): Promise<void> | undefined;
 };

@@ -44,6 +44,7 @@ export function testObject(world, Class, key, options) {
   /** @type {<T>(work: () => Promise<T>) => Promise<T>} The class is deployed on use, so that a stub survives `world.reset()`. */
   const inTurn = (work) =>
     world.inTurn(async () => {
+      await world.classes.flushBeforeDeploy(Class);
       world.classes.deploy(Class);
       try {
         return await work();

@@ -11,6 +11,8 @@ import { context } from "../src/context.js";
 import { isFetchExport } from "../src/entry/exported.js";
 import { handlerOf as fetchHandlerOf } from "../src/entry/fetch-exported.js";
 import { headerPairs } from "../src/header-pairs.js";
+import { RequestQueue } from "../src/request-queue.js";
+import { ROLLBACK_HEADER } from "../src/http-error.js";
 import { decode, encode } from "../src/utf8.js";
 import { wellFormed, wrapHandler, wrapResource } from "../src/well-formed.js";
 import { Bucket, CLOSED } from "./buckets.js";
@@ -341,7 +343,10 @@ class World {
     let how = "raised";
     try {
       let reply = inContext(() => wrapHandler(handler).handle(request), { call });
-      if (reply instanceof Promise) reply = yield Promise.race([call.until(reply), underWay.clock.expiry]);
+      if (reply instanceof Promise || call.freshTimeouts?.size || RequestQueue.of(call).unanswered.size > 0) {
+        reply = yield Promise.race([call.until(reply), underWay.clock.expiry]);
+        if (call.isStrict) yield Promise.race([inContext(() => call.until(call.finish()), { call }), underWay.clock.expiry]);
+      }
       this.hosts.expectAllAnswered();
       how = "done";
       return { ...reply, text: decode(reply.body) };
@@ -388,8 +393,10 @@ class World {
     let how = "raised";
     try {
       const responding = inContext(() => handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
-      const endOf = ({ status }) => (status < keptBelow ? "done" : status < 500 ? "refused" : "failed");
+      let isRolledBack = false;
+      const endOf = ({ status }) => (status < keptBelow && !isRolledBack ? "done" : status < 500 ? "refused" : "failed");
       const receive = (started) => {
+        isRolledBack = started.headers.copyAll().some(([name]) => name === ROLLBACK_HEADER);
         // The transaction of a streamed response ends here, whatever becomes of the body.
         if (stream) [underWay.isClosed, how] = [true, endOf(started)];
         return outgoing(started);
@@ -399,7 +406,7 @@ class World {
       yield nextTask();
       this.hosts.expectAllAnswered();
       how = endOf(response);
-      return { ...response, text: decode(response.body) };
+      return { ...response, headers: response.headers.filter(([name]) => name !== ROLLBACK_HEADER), text: decode(response.body) };
     } finally {
       end(underWay.attempts.wanted ? "raised" : how);
     }

@@ -40,7 +40,10 @@ export default class Caches extends Durable<{ leaked: number }> {
     return this.has(key);
   }
 
-  @call leave() {
+  @call async leave() {
+    // A timeout that was pending during a wait is cancelled, and does not fail the call.
+    setTimeout(() => attempt("referenced", () => {}), 60_000);
+    await sleep(1);
     const actions = {
       read: () => this.state.get("leaked"),
       write: () => this.state.set("leaked", 1),
@@ -54,7 +57,6 @@ export default class Caches extends Durable<{ leaked: number }> {
       },
     };
     for (const [name, action] of Object.entries(actions)) setTimeout(() => attempt(name, action), 20).unref();
-    setTimeout(() => attempt("referenced", () => {}), 1);
     setTimeout(() => {}, 3_600_000).unref();
     return null;
   }

@@ -80,9 +80,10 @@ describe("background work", { timeout: 900_000 }, () => {
     const document = client.object("document", "reset");
     await document.type("a", NEVER_MS);
     await assert.rejects(document.forbidden(), /not authorized/);
+    await assert.rejects(document.reject());
     assert.equal(await document.type("b", NEVER_MS), "ab");
     const move = async () => node.cluster.command("node", "drain", `node-${(await node.owner("document", "reset", "resets")) + 1}`, "--yes");
-    for (const [index, lose] of [() => assert.rejects(document.reject()), () => redeploy("document"), move].entries()) {
+    for (const [index, lose] of [() => redeploy("document"), move].entries()) {
       await lose();
       assert.deepEqual([await document.type("c", NEVER_MS), await document.type("d", NEVER_MS), await document.resets()], ["c", "cd", index + 1]);
     }

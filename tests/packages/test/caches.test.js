@@ -42,6 +42,6 @@ describe("housekeeping timeouts", { timeout: 600_000 }, () => {
     await call("leave");
     let logs = "";
     while (!logs.includes("was cancelled")) logs = await node.cluster.command("logs", "caches");
-    assert.deepEqual(logs.match(/of \d+ ms was cancelled/g), ["of 1 ms was cancelled"]);
+    assert.deepEqual(logs.match(/of \d+ ms was cancelled/g), ["of 60000 ms was cancelled"]);
   });
 });

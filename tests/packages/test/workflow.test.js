@@ -136,9 +136,11 @@ describe("a workflow on a node", { timeout: 600_000 }, () => {
     assert.equal(await client.object("cases", "deep").recurse(2500), 2500);
   });
 
-  it("warns about a request that is not awaited", async () => {
-    await client.object("cases", "forgetful").forget(`${mock.url}/forgotten`);
-    await until("the warning", async () => /cancelled.*await/.test(await node.cluster.command("logs", "cases")));
+  it("waits for a request that is not awaited", async () => {
+    const call = client.object("cases", "forgetful").forget(`${mock.url}/forgotten`);
+    (await until("the request", () => held.get("/forgotten"))).end();
+    await call;
+    assert.equal(mock.requests.find(({ path }) => path === "/forgotten").abortedAt, undefined);
   });
 
   it("leaves a step that exceeds its deadline to the node's retries (review case 4)", async () => {

@@ -14,7 +14,7 @@ const REPLACED = new Map([
   ["route", SET_HOSTS],
   ["routes", SET_HOSTS],
   ["env", "only the top-level environment is deployed"],
-  ["secrets", "set them on both workloads with `shardloom secrets`"],
+  ["secrets", "set them with `shardloom secrets`"],
 ]);
 
 const BINDINGS = `ai analytics_engine_datasets browser d1_databases dispatch_namespaces hyperdrive images kv_namespaces mtls_certificates

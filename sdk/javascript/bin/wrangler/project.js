@@ -77,7 +77,7 @@ export function generateProject(root, output, flagConfig = {}) {
   const overrides = readConfigFile(join(root, "shardloom.toml")).only(["name", "deploy", "gateway"]);
   const name = nameOf(overrides.keys.includes("name") ? overrides : config);
   const workload = `${name}-objects`;
-  const notes = [".dev.vars", ".env"].filter((file) => existsSync(join(root, file))).map((file) => `secrets in ${file} are not read: set them on ${name} and ${workload} with \`shardloom secrets\``);
+  const notes = [".dev.vars", ".env"].filter((file) => existsSync(join(root, file))).map((file) => `secrets in ${file} are not read: set them on ${name} with \`shardloom secrets\``);
   if (existsSync(join(root, REDIRECT_FILE))) notes.push(`${REDIRECT_FILE} is not read, so the configuration that it points to has no effect`);
   if (previous && previous.workload !== workload) notes.push(`the name has changed, so ${workload} does not have the objects of ${previous.workload}`);
 

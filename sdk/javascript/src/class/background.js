@@ -1,7 +1,7 @@
 // Timeouts and requests that outlive a method of a class with `background: true`. See `docs/design/classes.md`.
 
 import { CallSeries, whenIdle } from "../call.js";
-import { elapsed } from "../clock.js";
+import { controlClocks, elapsed } from "../clock.js";
 import { log } from "../log.js";
 import { RequestQueue } from "../request-queue.js";
 import * as timers from "../timers.js";
@@ -14,6 +14,13 @@ import { WAKE } from "./definition.js";
 const WAKE_MS_MAX = 30_000;
 /** Maximum timeouts per object. Each call searches them for the earliest. */
 const TIMEOUTS_MAX = 10_000;
+/** A flush runs the timeouts that are due within this many milliseconds. That covers the usual delays of a debounce. */
+const FLUSH_MS = 10_000;
+/**
+ * The longest chain of timeouts, each set by the one before, that a flush follows. lodash's debounce needs two, and its
+ * callback may wait once more. A longer chain is an interval in effect.
+ */
+const FLUSH_CHAIN_MAX = 3;
 
 /** The background work of one resident object. */
 export class Background {
@@ -24,6 +31,12 @@ export class Background {
   #wakeAt;
   /** @type {Timeout | undefined} Fires the earliest parked timeout if the call is still waiting by then. */
   #alarm;
+  #isFlushing = false;
+
+  /** Whether the instance may have unsaved changes, so that the node must flush it before it drops it. */
+  get hasTimeouts() {
+    return this.#parked.size > 0;
+  }
 
   /**
    * Runs an authorized call.
@@ -39,6 +52,18 @@ export class Background {
     const running = work();
     if (running instanceof Promise) this.#arm();
     const result = await running;
+    await this.#finishWork(call);
+    if (this.#parked.size > TIMEOUTS_MAX) throw new RangeError(`an object can have ${TIMEOUTS_MAX} pending timeouts: clear those that it does not need, or use timers`);
+    this.#setTimer();
+    return result;
+  }
+
+  /**
+   * Waits for the call's requests, and then parks its timeouts.
+   *
+   * @param {import("../call.js").Call} call
+   */
+  async #finishWork(call) {
     for (;;) {
       await whenIdle();
       const requests = RequestQueue.of(call).whenEmpty();
@@ -48,13 +73,17 @@ export class Background {
     }
     this.#alarm?.close();
     for (const timeout of pendingTimeouts(call)) timeout.park(this.#parked);
-    if (this.#parked.size > TIMEOUTS_MAX) throw new RangeError(`an object can have ${TIMEOUTS_MAX} pending timeouts: clear those that it does not need, or use timers`);
-    this.#setTimer();
-    return result;
   }
 
-  /** Runs the due timeouts, in the call of the timer. */
-  async wake() {
+  /**
+   * Runs the due timeouts, in the call of the timer.
+   *
+   * @param {import("./invocation.js").Invocation} invocation
+   */
+  async wake(invocation) {
+    // As a failed call, one callback's error would cost the saves of the others.
+    Object.assign(this.#series.latest ?? {}, { isStrict: false });
+    if (invocation.header("shardloom-flush") !== undefined) return this.#flush();
     this.#wakeAt = undefined;
     const now = elapsed();
     const due = [...this.#parked].filter((timeout) => timeout.due <= now).sort((one, other) => one.due - other.due);
@@ -64,10 +93,35 @@ export class Background {
     }
   }
 
+  /** Runs the timeouts that are due soon, each at its own time, because the node drops the instance after this call. */
+  async #flush() {
+    const call = /** @type {import("../call.js").Call} */ (this.#series.latest);
+    const [start, clocks] = [elapsed(), controlClocks()];
+    call.defer(clocks.restore);
+    this.#isFlushing = true;
+    /** @type {Map<Timeout, number>} The position of each parked timeout in its chain. */
+    const depths = new Map();
+    for (let depth = 1; ; ) {
+      let next;
+      for (const timeout of this.#parked) {
+        const own = depths.get(timeout) ?? depth;
+        depths.set(timeout, own);
+        const isDue = timeout.due <= (timeout.repeats ? start : start + FLUSH_MS) && own <= FLUSH_CHAIN_MAX;
+        if (isDue && (next === undefined || timeout.due < next.due)) next = timeout;
+      }
+      if (next === undefined) return;
+      depth = (depths.get(next) ?? depth) + 1;
+      depths.delete(next);
+      clocks.skipTo(next.due);
+      next.fire();
+      await this.#finishWork(call);
+    }
+  }
+
   /** A timer that exists before the first call was set by an earlier instance. */
   #hasLostTimeouts() {
     if (!timers.all().some(({ name }) => name === WAKE)) return false;
-    log.warn?.("the object's pending timeouts were lost with its instance, for example in a deploy, a move or a failed call");
+    log.warn?.("the object's pending timeouts were lost with its instance: in a crash, or because they were intervals or not due soon");
     timers.cancel(WAKE);
     return true;
   }
@@ -81,7 +135,7 @@ export class Background {
   #arm() {
     this.#alarm?.close();
     const earliest = this.#earliest();
-    if (earliest === undefined) return;
+    if (earliest === undefined || this.#isFlushing) return;
     const fire = () => {
       if (this.#parked.has(earliest)) earliest.fire();
       this.#arm();

@@ -10,6 +10,8 @@ export const RESERVED_PREFIX = Symbol("reserved prefix");
 
 /** The timer and the method that run background timeouts. */
 export const WAKE = "$wake";
+/** The reply header that tells the node to flush the instance before it drops it. */
+export const TIMEOUTS_HEADER = "shardloom-timeouts";
 
 /** The members of `Durable`. */
 export const MEMBERS = ["key", "caller", "sender", "state", "timer", "timers", "send", "query", "publish", "hint", "recheck", "erase", "sockets"];

@@ -4,7 +4,7 @@ import { owningCall } from "../context.js";
 import { fail } from "../fail.js";
 import { Failed, Invalid } from "../failure.js";
 import { decode, encode } from "../utf8.js";
-import { WAKE, checkFields } from "./definition.js";
+import { TIMEOUTS_HEADER, WAKE, checkFields } from "./definition.js";
 import { expectExactIntegers, frameContent, parseArguments, stringify } from "./encoding.js";
 import { Background, socketsOf } from "./features.js";
 import { Invocation } from "./invocation.js";
@@ -191,7 +191,7 @@ function runMethod(session, invocation) {
   if (request.method === WAKE && from === `timer ${WAKE}`) {
     session.reader = undefined;
     // The timer can outlive the version that had background work.
-    return withBackground(session, () => session.background?.wake().then(() => EMPTY) ?? EMPTY);
+    return withBackground(session, () => session.background?.wake(invocation).then(() => EMPTY) ?? EMPTY);
   }
   if (request.method === "" && invocation.isQuery && invocation.header("accept") === "text/event-stream") {
     // A browser hides why a handshake failed, so the client repeats it as a subscription.
@@ -266,6 +266,22 @@ function callHook(session, invocation) {
 }
 
 /**
+ * Lets the work that a method has not awaited finish while it can still use the object.
+ *
+ * @param {Session} session
+ * @param {Invocation} invocation
+ * @param {Reply | Promise<Reply>} reply
+ * @returns {Reply | Promise<Reply>}
+ */
+function withUnawaitedWork(session, { request }, reply) {
+  const call = owningCall();
+  if (call === undefined) return reply;
+  // A query changes nothing, and a workflow's steps have their own rules.
+  if (session.reader !== undefined || (session.definition.isWorkflow && request.method.startsWith("$"))) call.isStrict = false;
+  return call.isStrict ? Promise.resolve(reply).then((value) => call.finish()?.then(() => value) ?? value) : reply;
+}
+
+/**
  * Returns the handler for one instance of the component.
  *
  * @param {Definition} definition
@@ -280,6 +296,8 @@ export function handlerFor(definition) {
     const outcome = session.invocation?.outcome;
     if (session.invocation?.isResident && !session.isStale) resident = session;
     session.invocation = undefined;
+    // The node copies the memory before the next call, and restores it if that call is rejected.
+    if (session.background?.hasTimeouts) reply = { ...reply, headers: [...reply.headers, [TIMEOUTS_HEADER, "checkpoint"]] };
     return outcome === undefined ? reply : { ...reply, headers: [...reply.headers, ["shardloom-outcome", outcome]] };
   }
 
@@ -299,7 +317,8 @@ export function handlerFor(definition) {
       if (invocation.isResident) resident = undefined;
       session.invocation = invocation;
       try {
-        const reply = invocation.hook !== undefined && request.method === "" ? runHook(session, invocation) : runMethod(session, invocation);
+        const isHook = invocation.hook !== undefined && request.method === "";
+        const reply = withUnawaitedWork(session, invocation, isHook ? runHook(session, invocation) : runMethod(session, invocation));
         if (!(reply instanceof Promise)) return succeed(session, reply);
         return reply.then((value) => succeed(session, value)).catch((error) => abort(session, error));
       } catch (error) {

@@ -17,7 +17,7 @@ export type When =
 export interface Settings {
   /** Keeps each active object in memory, so that its fields last between calls. They are a cache of its state. */
   resident?: boolean;
-  /** Lets the timeouts of a resident object outlive its calls, and makes a call wait for its unawaited requests. */
+  /** Lets the timeouts of a resident object outlive its calls. */
   background?: boolean;
   /** The longest time that a call may take, including waiting. At most 15 minutes. */
   timeout?: Duration;

@@ -1,6 +1,7 @@
 // The export `async-handler`, for a shard handler that may await.
 
 import { beginCall, runHousekeeping } from "../call.js";
+import { fail } from "../fail.js";
 import { log } from "../log.js";
 
 let hasWarned = false;
@@ -24,12 +25,13 @@ export function asynchronous(handler) {
       const call = beginCall();
       try {
         const reply = handler.handle(request);
-        return reply instanceof Promise ? await call.until(reply) : reply;
+        const result = reply instanceof Promise ? await call.until(reply) : reply;
+        if (call.isStrict) await call.until(call.finish()).catch(fail);
+        return result;
       } finally {
         // The node drops an instance that returns with an operation in flight.
         const cancelled = call.end();
         if (call.cancelledTimeout !== undefined && !hasWarned) warnOfCancelledTimeout(call.cancelledTimeout);
-        if (call.cancelledRequest !== undefined) log.warn?.(`a request to ${call.cancelledRequest} was cancelled because its call ended, and may not have been sent: await it`);
         if (cancelled !== undefined) await cancelled;
       }
     },

@@ -2,9 +2,11 @@
 // is unreferenced, or that top-level code has set, continues as housekeeping instead. `class/background.js` keeps others.
 
 import { currentCall, startWait } from "../call.js";
+import { ownCallerPlace } from "../caller-place.js";
 import { elapsed } from "../clock.js";
 import { context, owningCall } from "../context.js";
 import { forget, keep } from "../housekeeping.js";
+import { noteUncaught } from "../rejections.js";
 import { isStarting, noteAtBuild } from "../starting.js";
 import { reportError } from "./report-error.js";
 
@@ -44,12 +46,11 @@ export class Timeout {
   /** @type {Wait | undefined} Undefined while the callback runs, and in housekeeping. */
   wait;
   due = 0;
-  /** Whether cancellation is the normal outcome, and needs no warning. */
-  isDeadline = false;
+  #isDeadline = false;
   #frame = context.current;
   #callback;
   #values;
-  #repeats;
+  repeats;
   #hasRef = true;
   #isClosed = false;
   #isKept = false;
@@ -67,11 +68,14 @@ export class Timeout {
     noteAtBuild("sets a timeout in top-level code: it fires only while a later call runs, and cannot use state or send requests");
     this.#callback = callback;
     this.#values = values;
-    this.#repeats = repeats;
+    this.repeats = repeats;
     this.delay = Math.max(Number(delay) | 0, 0);
     // Top-level code that runs when an instance starts has the context of the first call.
     if (isStarting()) this.#frame = { stores: this.#frame.stores };
     this.#start();
+    const { call } = this;
+    const place = call?.isStrict && !call.hasEnded && call.series === undefined ? ownCallerPlace() : undefined;
+    if (call !== undefined && place !== undefined) (call.freshTimeouts ??= new Map()).set(this, place);
   }
 
   #start() {
@@ -93,6 +97,16 @@ export class Timeout {
     const queue = queueOf(call);
     queue.splice(queue.indexOf(this), 1);
     wait.cancel();
+  }
+
+  /** Whether cancellation is the normal outcome, and needs no warning. */
+  get isDeadline() {
+    return this.#isDeadline;
+  }
+
+  set isDeadline(value) {
+    this.#isDeadline = value;
+    this.call?.freshTimeouts?.delete(this);
   }
 
   get isInStep() {
@@ -126,15 +140,16 @@ export class Timeout {
     if (!active.has(this.id)) return;
     this.#isKept = false;
     this.#parkedIn?.delete(this);
-    if (!this.#repeats) active.delete(this.id);
+    if (!this.repeats) active.delete(this.id);
     this.due = NaN;
     context.current = this.#frame;
     try {
       this.#callback.apply(globalThis, this.#values);
     } catch (error) {
+      noteUncaught(error);
       reportError(error);
     }
-    if (this.#repeats) this.refresh();
+    if (this.repeats) this.refresh();
   }
 
   hasRef() {
@@ -148,6 +163,7 @@ export class Timeout {
 
   unref() {
     this.#hasRef = false;
+    this.call?.freshTimeouts?.delete(this);
     // `due` is NaN once the timeout has fired.
     if (this.call?.hasEnded && !this.#isClosed && !this.#isKept && !Number.isNaN(this.due)) this.outliveCall();
     return this;
@@ -161,6 +177,7 @@ export class Timeout {
 
   close() {
     this.#isClosed = true;
+    this.call?.freshTimeouts?.delete(this);
     this.#stop();
     return this;
   }

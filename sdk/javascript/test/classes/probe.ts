@@ -101,10 +101,16 @@ export default class Probe extends Durable<{ changed: number; progress: string }
     for (;;);
   }
 
-  @call abandonTimeouts() {
-    clearTimeout(setTimeout(() => {}, 600_000));
+  /** After a wait, a pending timeout may be its deadline. */
+  @call async abandonTimeouts() {
     setTimeout(() => this.state.set("count", 99), 600_000);
-    setTimeout(() => this.state.set("count", 98), 1);
+    await pause(1);
+    clearTimeout(setTimeout(() => {}, 600_000));
+  }
+
+  @call forgetAwait() {
+    this.state.set("count", 97);
+    void pause(1).then(() => this.state.set("count", 98));
   }
 
   @call field() {

@@ -60,6 +60,12 @@ export function classScenarios(host) {
     assert.equal(await probe.count(), 0);
   });
 
+  test("a call commits nothing if a helper that it has not awaited would never finish", async () => {
+    const probe = host.probe("unawaited");
+    await assert.rejects(probe.forgetAwait(), { tag: "trap" });
+    assert.equal(await probe.count(), 0);
+  });
+
   test("fields last for one call, and objects share no state", async () => {
     const [ada, bob] = [host.probe("fields-ada"), host.probe("fields-bob")];
     assert.deepEqual([await ada.field(), await ada.field(), await bob.field()], [1, 1, 1]);

@@ -1,8 +1,9 @@
 // Sends what its request says, and tells what came of it.
 
-import { Response, serve } from "@shardloom/guest/http";
+import { bucket, HttpError, Response, serve } from "@shardloom/guest/http";
 
 export default serve(async (request) => {
+  if (request.method === "PUT") throw new HttpError(404, `debit ${bucket("").increment("debits")}`);
   const { urls, init, timeout, form } = request.json() as { urls: string[]; init?: object; timeout?: number; form?: Record<string, string> };
   const body = new FormData();
   for (const [name, value] of Object.entries(form ?? {})) body.append(name, value);

@@ -1,6 +1,6 @@
 // A class for the tests of a node's defaults in `cluster.test.js`.
 
-import { call, Durable, query } from "@shardloom/guest";
+import { call, Durable, NotFound, query } from "@shardloom/guest";
 
 export default class Shop extends Durable {
   /** Records a payment, even if its request has failed. */
@@ -12,6 +12,16 @@ export default class Shop extends Durable {
 
   @query paid() {
     return this.state.get("paid") ?? null;
+  }
+
+  @call transfer() {
+    this.state.set("paid", "debited");
+    void this.credit();
+  }
+
+  private async credit() {
+    await this.paid();
+    throw new NotFound("no such account");
   }
 
   @call echo(value: unknown) {

@@ -7,10 +7,12 @@ const HALF = "😀".slice(0, 1);
 const bytes = (text: string) => new TextEncoder().encode(text);
 
 export default serveFetch(async (request: Request, env, context) => {
-  setTimeout(() => {}, 600_000);
   const path = new URL(request.url).pathname.replace("/key", "");
   if (path === "/mirror") return new Response(request.body, { headers: { connection: "keep-alive" } });
-  if (path === "/unread") return new Response(String((await fetch(`${request.headers.get("other")}/endless`)).status));
+  if (path === "/unread") {
+    setTimeout(() => {}, 600_000);
+    return new Response(String((await fetch(`${request.headers.get("other")}/endless`)).status));
+  }
   if (path === "/later") {
     const later = new Promise((resolve) => setTimeout(resolve, 20)).then(() => bucket("").set(HALF, `${env.TONE} ${HALF}`));
     context.waitUntil(later);

@@ -48,14 +48,31 @@ export const handler = methods({
   abandon: async (request) => {
     setTimeout(() => state.set("timeout", ""), 600_000);
     setInterval(() => {}, 1);
-    void fetch(`${request.text()}/silent`);
-    void fetch(`${request.text()}/silent`, { method: "POST", body: new ReadableStream() });
     await fetch(`${request.text()}/endless`);
     const reader = (await fetch(`${request.text()}/endless`)).body!.getReader();
     await reader.read();
     void reader.read();
     return json(++calls);
   },
+  unawaitedRequest: (request) => {
+    void fetch(`${request.text()}/echo`, { method: "POST", body: "ab" }).then((response) => response.json()).then(({ body }) => state.set(`sent ${body}`, ""));
+  },
+  unawaitedTimeout: () => {
+    state.set("debit", "");
+    void sleep(1).then(() => state.set("credit", ""));
+  },
+  unawaitedRejection: () => {
+    state.set("debit", "");
+    void (async () => {
+      throw new Conflict("no such account");
+    })();
+  },
+  lateHandler: async () => {
+    const failing = Promise.reject(new RangeError());
+    await sleep(5);
+    return json(await failureOf(failing));
+  },
+  deadline: async () => json(await Promise.race([Promise.resolve("cached"), sleep(5000)])),
   notify: async (request) => {
     let accepted = 0;
     for (let sent = 0; sent < 40; sent++) accepted += Number((await fetch(`${request.text()}/echo`)).ok);
@@ -76,6 +93,7 @@ export const handler = methods({
     const fail = async (message: string) => {
       throw new Error(message);
     };
+    state.set("lost", "");
     void fail("lost directly");
     void (async () => fail("lost after a return"))();
     void fail("lost after then").then(() => {});

@@ -7,7 +7,7 @@ import { Request } from "../../web/request.js";
 import { Response } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
 import { encodeValues, valuesOf } from "../rpc-values.js";
-import { decodeMessage, encodeMessage, readBody } from "../wire.js";
+import { encodeMessage, readBody } from "../wire.js";
 
 /** @import { RequestHead } from "../wire.js" */
 /** @import { Instance, Session } from "./session.js" */
@@ -58,9 +58,8 @@ function encodeError(error) {
   }
 }
 
-/** @type {(session: Session, method: string, message: Uint8Array) => Promise<Uint8Array>} */
-export async function answerCall(session, method, message) {
-  const { head, body } = decodeMessage(message);
+/** @type {(session: Session, method: string, message: { head: any, body: Uint8Array | null }) => Promise<Uint8Array>} */
+export async function answerCall(session, method, { head, body }) {
   const instance = await session.instance(head.name);
   try {
     if (method === "fetch") return await encodeResponse(await fetchFrom(instance, head, body));

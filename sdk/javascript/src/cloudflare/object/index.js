@@ -1,6 +1,6 @@
 // The shard handler that runs all Durable Object classes of a Worker. Each event is one call.
 
-import { WAKE } from "../../class/definition.js";
+import { TIMEOUTS_HEADER, WAKE } from "../../class/definition.js";
 import { Invocation } from "../../class/invocation.js";
 import { fail } from "../../fail.js";
 import { Failed, Invalid } from "../../failure.js";
@@ -8,6 +8,7 @@ import { report } from "../../mistake.js";
 import { encode } from "../../utf8.js";
 import { idFromName, isId, keyOf } from "../id.js";
 import { ALARM } from "../storage/alarm.js";
+import { decodeMessage } from "../wire.js";
 import { answerCall } from "./calls.js";
 import { Session } from "./session.js";
 import { acceptHeaders, onClose, onConnect, onMessage, socketIdOf } from "./socket-hooks.js";
@@ -15,6 +16,13 @@ import { acceptHeaders, onClose, onConnect, onMessage, socketIdOf } from "./sock
 /** @typedef {Map<string, import("./session.js").ObjectClass>} Classes */
 
 const NO_BYTES = new Uint8Array();
+
+/**
+ * With this code, the node keeps the instance and its unsaved changes. No other failure starts with text of the program's.
+ *
+ * @param {string} message
+ */
+const notAnEvent = (message) => new Invalid(`[shardloom:unknown-method] ${message}`);
 
 /**
  * @param {Classes} classes
@@ -35,26 +43,41 @@ function keyOfName(classes, name) {
   const { className, suffix } = parseKey(classes, name);
   const key = keyOf(idFromName(className, suffix));
   // A script that converts twice would otherwise act on another object.
-  if (isId(className, suffix)) throw new Invalid(`${name} is already a key. If the program uses that ID as a name, its key is ${key}`);
+  if (isId(className, suffix)) throw notAnEvent(`${name} is already a key. If the program uses that ID as a name, its key is ${key}`);
   return key;
 }
 
-/** @type {(session: Session, invocation: Invocation) => Promise<Uint8Array | void>} */
-function runEvent(session, invocation) {
+/**
+ * Returns the message of a stub's call, or undefined for another event.
+ *
+ * @param {Invocation} invocation
+ */
+function messageOf({ hook, request }) {
+  if (hook !== undefined || request.method === WAKE || request.method === ALARM) return undefined;
+  try {
+    const message = decodeMessage(request.body);
+    if (typeof message.head === "object" && message.head !== null) return message;
+  } catch {
+    // The same error serves for both.
+  }
+  throw notAnEvent(`the method ${request.method} is for the Worker, and this body is not one of its messages`);
+}
+
+/** @type {(session: Session, invocation: Invocation, message: ReturnType<typeof messageOf>) => Promise<Uint8Array | void>} */
+function runEvent(session, invocation, message) {
   const { hook, request } = invocation;
+  if (message !== undefined) return answerCall(session, request.method, message);
   if (hook === "connect") return onConnect(session, invocation);
   if (hook === "message") return onMessage(session, invocation);
   if (hook === "close") return onClose(session, invocation);
-  if (request.method === WAKE) return session.background.wake();
-  if (request.method === ALARM) return session.instance().then((instance) => session.alarm.fire(request.body, (info) => instance.alarm(info)));
-  return answerCall(session, request.method, request.body);
+  if (request.method === WAKE) return session.background.wake(invocation);
+  return session.instance().then((instance) => session.alarm.fire(request.body, (info) => instance.alarm(info)));
 }
 
 /** @param {Invocation} invocation */
 function expectEvent({ from, request, isResident }) {
   if (from === "" && request.method !== "fetch" && request.method !== "rpc") {
-    // With this code, the node keeps the instance. No other failure starts with text of the program's.
-    throw new Invalid(`[shardloom:unknown-method] there is no method ${JSON.stringify(request.method)}: key. Call a Durable Object through its Worker`);
+    throw notAnEvent(`there is no method ${JSON.stringify(request.method)}: key. Call a Durable Object through its Worker`);
   }
   if (!isResident) throw new Failed("Durable Objects need resident instances: deploy the directory of the Wrangler file, not this component");
 }
@@ -76,10 +99,12 @@ export function serveObjects(exported) {
     if (hook === "authorize") return { headers: acceptHeaders(invocation), body: NO_BYTES };
     if (request.method === "key") return { headers: [], body: encode(`${keyOfName(classes, request.key)}\n`) };
     expectEvent(invocation);
+    const message = messageOf(invocation);
     const session = (resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined));
     try {
-      const body = (await session.run(() => runEvent(session, invocation))) ?? NO_BYTES;
-      return session.alarm.takeFailureReply() ?? { headers: [], body };
+      const body = (await session.run(() => runEvent(session, invocation, message))) ?? NO_BYTES;
+      const reply = session.alarm.takeFailureReply() ?? { headers: [], body };
+      return session.background.hasTimeouts ? { ...reply, headers: [...reply.headers, [TIMEOUTS_HEADER, "pending"]] } : reply;
     } catch (error) {
       resident = undefined;
       // A trap makes the node retry a timer or a close hook. A rejection gives a caller the message.

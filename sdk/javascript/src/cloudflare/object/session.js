@@ -1,5 +1,6 @@
 // One object in its resident instance.
 
+import { currentCall } from "../../call.js";
 import { Background } from "../../class/background.js";
 import { log } from "../../log.js";
 import { savepointCount } from "../../sql/transaction.js";
@@ -97,6 +98,8 @@ export class Session {
    * @param {() => Promise<T>} event
    */
   async run(event) {
+    // As on workerd, an uncaught error leaves the earlier writes in place.
+    Object.assign(currentCall() ?? {}, { isStrict: false });
     const result = await this.background.run(this.#backgroundHooks, event);
     while (this.#extensions.length > 0) await this.background.run(this.#backgroundHooks, () => this.#awaitExtensions());
     this.alarm.flush();
