@@ -147,12 +147,12 @@ export class Nodes {
     this.#processes[index]?.kill("SIGCONT");
   }
 
-  /** Kills one, as a power cut would. */
-  async kill(/** @type {number} */ index) {
+  /** Stops a node and waits for its exit. By default, it dies as in a power cut. */
+  async kill(/** @type {number} */ index, /** @type {NodeJS.Signals} */ signal = "SIGKILL") {
     const process = this.#processes[index];
     if (!process || process.exitCode !== null || process.signalCode !== null) return;
     const ended = once(process, "exit");
-    process.kill("SIGKILL");
+    process.kill(signal);
     await ended;
   }
 

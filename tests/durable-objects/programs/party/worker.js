@@ -57,11 +57,17 @@ export class Document extends YServer {
   }
 }
 
+/** A document with the library's default debounce. */
+export class Draft extends Document {
+  static callbackOptions = {};
+}
+
 export default {
   async fetch(request, env) {
     const response = await routePartykitRequest(request, env, { onBeforeConnect: ({ headers }) => headers.set("x-team", "red") });
     if (response) return response;
-    const document = await getServerByName(env.Document, new URL(request.url).searchParams.get("saved"));
+    const { searchParams } = new URL(request.url);
+    const document = await getServerByName(searchParams.has("draft") ? env.Draft : env.Document, searchParams.get("saved"));
     return Response.json(await document.savedText());
   },
 };
