@@ -250,11 +250,7 @@ impl Client {
             in_flight.set_server(server);
             match self.send_to(server, &outgoing) {
                 Ok(reply) if reply.status < 400 => {
-                    if index >= self.explicit_count {
-                        self.fallback_notice.call_once(|| {
-                            output::print_stderr(format!("shardloom: falling back to {server}"))
-                        });
-                    }
+                    self.report_fallback(index);
                     return Ok(reply);
                 }
                 Ok(reply) => match error_from_reply(&reply) {
@@ -305,11 +301,12 @@ impl Client {
         let outgoing = OutgoingRequest { deadline: None, idle_timeout: Some(idle_timeout), ..outgoing };
         let mut failures = FailedAttempts::default();
         let in_flight = self.track_request(&outgoing);
-        for (_, server) in self.in_order()? {
+        for (index, server) in self.in_order()? {
             in_flight.set_server(server);
             match self.open_to(server, &outgoing) {
                 Ok(reply) if reply.status().as_u16() < 400 => {
                     drop(in_flight);
+                    self.report_fallback(index);
                     let head = (reply.status(), reply.headers().clone());
                     return copy_body(server, reply, output).map(|()| head);
                 }
@@ -353,6 +350,14 @@ impl Client {
             return Err(error_from_reply(&read_response(server, reply).map_err(unreachable)?));
         }
         copy_body(server, reply, output)
+    }
+
+    /// Reports, once, that a server that the user did not specify has responded.
+    fn report_fallback(&self, index: usize) {
+        if index >= self.explicit_count {
+            let notice = format!("shardloom: falling back to {}", self.servers[index]);
+            self.fallback_notice.call_once(|| output::print_stderr(notice));
+        }
     }
 
     /// Starts monitoring a request, to report the cause if it is slow.
