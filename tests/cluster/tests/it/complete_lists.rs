@@ -18,6 +18,7 @@ fn lists_span_pages() {
         let cluster = &*cluster;
         run_clients(0..CLIENTS, |client| {
             for key in (client..OBJECTS).step_by(CLIENTS).map(|number| format!("k{number:04}")) {
+                cluster.call(0, "w", &key, "add", b"1")?.ensure_ok()?;
                 cluster.call(0, "w", &key, "set", b"late @1 add 1")?.ensure_ok()?;
                 let sent =
                     cluster.request(0, "POST", &format!("/v1/send/w/{key}?method=add")).body("1").send()?;

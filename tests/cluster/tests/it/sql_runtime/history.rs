@@ -99,7 +99,7 @@ fn points_are_whole_despite_failovers_moves_and_toggles() {
         under_load(cluster, &|| {
             ["--history=off", "--history=10m"]
                 .into_iter()
-                .try_for_each(|flag| deploy(cluster, &migrations, &[flag]))
+                .try_for_each(|flag| deploy(cluster, &migrations, &[flag, "--yes"]))
         })?;
         check_fails(cluster, &["state", "w", "ada", "--before-version=2"], "oldest available time")?;
 
@@ -255,7 +255,7 @@ fn limits_cut_history_short_and_reject_no_write() {
         check_fails(cluster, &["state", "w", "ada", "--point", &edit], "oldest available time")?;
         ensure!(cluster.status(0)?.warnings.iter().any(|warning| warning.contains("dropped restore points")));
 
-        deploy(cluster, &[TABLE], &["--history=1s"])?;
+        deploy(cluster, &[TABLE], &["--history=1s", "--yes"])?;
         cluster.cli(&["pause", "w"])?;
         ensure!(cli_json(cluster, &["state", "w", "ada", "--set=a=1"])?["restore_point"].is_u64());
         until("the points to expire", READY_TIMEOUT, || {
