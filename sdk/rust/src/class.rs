@@ -17,7 +17,7 @@ pub use interface::{CallSink, Interface, Publisher, QuerySink};
 #[doc(hidden)]
 pub use {
     arguments::Arguments,
-    dispatch::{instance, is_interrupt_check},
+    dispatch::{handle_with_codes, instance, is_interrupt_check},
     encoding::{Fallible, decode_message, encode_json, encode_message, encode_result, run_query},
     serde::{Serialize, de::DeserializeOwned},
     serde_json::Value,
@@ -103,7 +103,7 @@ pub enum Hook {
 #[macro_export]
 macro_rules! export_class {
     ($class:ty, $settings:literal) => {
-        $crate::handler!($crate::class::handle::<$class>);
+        $crate::handler!($crate::class::handle_with_codes::<$class>);
 
         #[cfg(target_arch = "wasm32")]
         #[unsafe(link_section = "shardloom-settings")]

@@ -80,6 +80,7 @@ mod state;
 mod state_error;
 #[cfg(not(target_arch = "wasm32"))]
 pub mod testing;
+mod time_units;
 mod timer;
 mod timers;
 mod waiting;

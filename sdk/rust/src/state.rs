@@ -14,6 +14,7 @@ use crate::queries::Questions;
 use crate::rows::Rows;
 use crate::sockets::Sockets;
 use crate::state_error::StateError;
+use crate::time_units;
 use crate::timers::Timers;
 
 /// The workload's key-value state. In object scope it is private to the call's key. In shard scope, all keys
@@ -137,6 +138,7 @@ impl State {
         value: impl AsRef<[u8]>,
         ttl: Duration,
     ) -> Result<(), StateError> {
+        time_units::check_duration(ttl)?;
         self.host.set_for(key.as_ref(), value.as_ref(), ttl)
     }
 

@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use crate::host::Host;
 use crate::state_error::StateError;
+use crate::time_units;
 use crate::timer::{Dates, Due, Timer};
 
 /// Timers requested per page. This is the host's maximum.
@@ -61,6 +62,10 @@ impl<'a> Timers<'a> {
         method: &str,
         body: impl AsRef<[u8]>,
     ) -> Result<(), StateError> {
+        match due {
+            Due::After(duration) | Due::Every(duration) => time_units::check_duration(duration)?,
+            Due::At(time_ms) => time_units::check_time_ms(time_ms)?,
+        }
         self.host.set_timer(name, due, method, body.as_ref())
     }
 

@@ -23,6 +23,40 @@ const CONNECT: &str = "on_connect";
 /// Returns the method's failure, `invalid` for an unknown method or wrong arguments, and `failed` if
 /// `authorize` returns false.
 pub fn handle<C: Class>(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+    dispatch::<C>(call, state).map_err(|rejection| rejection.failure)
+}
+
+/// Like [`handle`], but starts the message of a failure with its code, which the node removes.
+pub fn handle_with_codes<C: Class>(call: &Call, state: &mut State) -> Result<Reply, Failure> {
+    dispatch::<C>(call, state).map_err(|Rejection { code, mut failure }| {
+        let (Failure::Invalid(text)
+        | Failure::NotFound(text)
+        | Failure::Conflict(text)
+        | Failure::Failed(text)) = &mut failure;
+        // Other messages of a method need no code, because a node cannot mistake them for a rejection.
+        let is_ambiguous = text.starts_with("[shardloom:")
+            || text.starts_with("not authorized to ")
+            || text.contains(" method \"");
+        if code != "method" || is_ambiguous {
+            text.insert_str(0, &format!("[shardloom:{code}] "));
+        }
+        failure
+    })
+}
+
+/// A failure, and the code that tells the node whether a method has run.
+struct Rejection {
+    code: &'static str,
+    failure: Failure,
+}
+
+impl From<Failure> for Rejection {
+    fn from(failure: Failure) -> Rejection {
+        Rejection { code: "method", failure }
+    }
+}
+
+fn dispatch<C: Class>(call: &Call, state: &mut State) -> Result<Reply, Rejection> {
     let is_resident = call.header(RESIDENT_HEADER) == Some("true");
     // A method or hook that fails empties the slot, because the object's fields may reflect writes that were
     // rolled back.
@@ -53,7 +87,7 @@ pub fn is_interrupt_check(call: &Call) -> bool {
     call.header(INTERRUPT_HEADER) == Some("check")
 }
 
-fn run_method<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>) -> Result<Reply, Failure> {
+fn run_method<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>) -> Result<Reply, Rejection> {
     let call = cx.call;
     if call.method().is_empty()
         && call.header(QUERY_HEADER) == Some("true")
@@ -62,7 +96,8 @@ fn run_method<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>) -> Result
         // A browser hides why a handshake failed, so the client repeats it as a subscription.
         return run_hook(slot, cx, "authorize").map(|_| Reply::empty().header("shardloom-feed", "$socket"));
     }
-    let method = find_method(C::METHODS, call)?;
+    let method =
+        find_method(C::METHODS, call).map_err(|failure| Rejection { code: "unknown-method", failure })?;
     if !matches!(origin(call), "timer" | "message" | "question") {
         authorize(slot, cx, method.name)?;
     }
@@ -97,14 +132,14 @@ fn find_method<'a>(methods: &'a [Method], call: &Call) -> Result<&'a Method, Fai
     Ok(method)
 }
 
-fn run_hook<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>, hook: &str) -> Result<Reply, Failure> {
+fn run_hook<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>, hook: &str) -> Result<Reply, Rejection> {
     let call = cx.call;
     let hook = match hook {
         // A socket can outlive the version that accepted it.
         "close" if !C::HAS_SOCKET_HOOKS => return Ok(Reply::empty()),
         _ if !C::HAS_SOCKET_HOOKS => {
             let message = "this class does not accept WebSockets: add on_connect, on_message or on_close";
-            return Err(Failure::invalid(message));
+            return Err(Failure::invalid(message).into());
         }
         "authorize" => {
             return authorize(slot, cx, CONNECT).map(|()| Reply::empty().header(HOOK_HEADER, "hooks"));
@@ -112,20 +147,21 @@ fn run_hook<C: Class>(slot: &mut Option<C>, cx: &mut Context<'_, C>, hook: &str)
         "connect" => authorize(slot, cx, CONNECT).map(|()| Hook::Connect)?,
         "message" => Hook::Message,
         "close" => Hook::Close,
-        other => return Err(Failure::Invalid(format!("unknown socket hook: {other}"))),
+        other => return Err(Failure::Invalid(format!("unknown socket hook: {other}")).into()),
     };
     let id = call.header(HEADER).and_then(|from| from.strip_prefix("socket ")).unwrap_or_default();
     let attachment = if hook == Hook::Close { call.body() } else { &[] };
     let socket = cx.sockets().for_hook(id, attachment, call.header(PARAMS_HEADER).unwrap_or_default());
-    C::__hook(slot, cx, hook, &socket).inspect_err(|_| *slot = None)
+    Ok(C::__hook(slot, cx, hook, &socket).inspect_err(|_| *slot = None)?)
 }
 
-fn authorize<C: Class>(slot: &mut Option<C>, cx: &Context<'_, C>, method: &str) -> Result<(), Failure> {
-    match C::__authorize(slot, cx, method)? {
-        true => Ok(()),
-        false if method == CONNECT => Err(Failure::failed("not authorized to connect")),
-        false => Err(Failure::Failed(format!("not authorized to call {method}"))),
-    }
+fn authorize<C: Class>(slot: &mut Option<C>, cx: &Context<'_, C>, method: &str) -> Result<(), Rejection> {
+    let message = match C::__authorize(slot, cx, method)? {
+        true => return Ok(()),
+        false if method == CONNECT => "not authorized to connect".to_owned(),
+        false => format!("not authorized to call {method}"),
+    };
+    Err(Rejection { code: "denied", failure: Failure::Failed(message) })
 }
 
 /// Returns the first word of `shardloom-from`, which is empty for a client.

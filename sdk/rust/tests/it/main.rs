@@ -4,6 +4,7 @@ mod classes;
 mod feed;
 mod http;
 mod queries;
+mod rejections;
 mod resident;
 mod sockets;
 mod sql;
