@@ -178,7 +178,8 @@ class FailureCodes(unittest.TestCase):
         ]:
             with self.subTest(method), self.assertRaises(Failure) as raised:
                 Dispatcher(Guarded).with_codes(Request("k", method, [], body))
-            self.assertEqual((raised.exception.case, str(raised.exception)[: len(message)]), (case.case, message))
+            self.assertEqual(raised.exception.case, case.case)
+            self.assertEqual(str(raised.exception)[: len(message)], message)
 
 
 if __name__ == "__main__":

@@ -109,7 +109,7 @@ async fn crashed_check_accepts_a_message_but_reveals_no_earlier_one() {
 async fn checks_count_no_call_twice() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
-    deploy_room(&client, json!({ "key_limits": ["k=3/h"] })).await;
+    deploy_room(&client, json!({ "key_limits": ["k=3/min"] })).await;
     for _ in 0..2 {
         assert_eq!(client.call_with("w", "k", "add", &[("idempotency-key", "a")], b"").await.text(), "1");
     }
