@@ -20,6 +20,7 @@ export type Problem = Schemas["Problem"];
 export type Holder = Schemas["Holder"];
 export type AccessToken = Schemas["AccessToken"];
 export type Traffic = Schemas["Traffic"];
+export type WorkloadTraffic = Schemas["WorkloadTraffic"];
 export type TopLoad = Schemas["TopLoad"];
 export type CallRates = Schemas["CallRates"];
 export type TrafficMoment = Schemas["TrafficMoment"];

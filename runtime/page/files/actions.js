@@ -39,6 +39,7 @@ export function promote(name, version) {
     role: "deployer",
     method: "POST",
     path: `${workload(name)}/promote`,
+    query: { expect: version },
     question: () => `Version ${version} of ${name} will run on all shards. You can roll back later.`,
     done: (reply) => `${name} version ${reply.version} is now running on all shards.`,
   };
@@ -46,10 +47,11 @@ export function promote(name, version) {
 
 /**
  * @param {string} name
+ * @param {number} expect the version on the screen: the canary if there is one
  * @param {number} [to] without it, a canary ends
  * @returns {Action}
  */
-export function rollBack(name, to) {
+export function rollBack(name, expect, to) {
   return {
     label: to === undefined ? "Roll back canary" : `Roll back to version ${to}`,
     command: ["rollback", name, ...(to === undefined ? [] : ["--to", String(to)])],
@@ -57,7 +59,7 @@ export function rollBack(name, to) {
     role: "deployer",
     method: "POST",
     path: `${workload(name)}/rollback`,
-    query: { to },
+    query: { to, expect },
     question: () =>
       to === undefined
         ? `The canary will stop, and the current version of ${name} will run on all shards.`
@@ -104,9 +106,10 @@ export function resume(name) {
 
 /**
  * @param {string} name
+ * @param {number} expect the version on the screen: the canary if there is one
  * @returns {Action}
  */
-export function undeploy(name) {
+export function undeploy(name, expect) {
   return {
     label: "Undeploy",
     command: ["undeploy", name],
@@ -114,6 +117,7 @@ export function undeploy(name) {
     role: "deployer",
     method: "DELETE",
     path: workload(name),
+    query: { expect },
     question: () =>
       `Calls to ${name} will fail. Its state is retained for the next deploy with the same name.`,
     done: () => `${name} undeployed. Its state is retained.`,
@@ -122,9 +126,10 @@ export function undeploy(name) {
 
 /**
  * @param {string} name
+ * @param {number} expect the version on the screen: the canary if there is one
  * @returns {Action}
  */
-export function deleteState(name) {
+export function deleteState(name, expect) {
   return {
     label: `Delete ${name} and its state`,
     command: ["undeploy", name, "--delete-state"],
@@ -132,7 +137,7 @@ export function deleteState(name) {
     role: "deployer",
     method: "DELETE",
     path: workload(name),
-    query: { delete_state: true },
+    query: { delete_state: true, expect },
     question: () => `All state of ${name} will be deleted from every node. This cannot be undone.`,
     done: (reply) => `${name} undeployed. ${count(reply.rows_deleted ?? 0, "row")} of state deleted.`,
   };

@@ -55,6 +55,7 @@ export function busiestPart(signal, shard) {
     try {
       if (!document.hidden) show(await read("/v1/load", { signal, query: { shard, limit: ROWS_MAX } }));
     } catch (error) {
+      for (const stale of [keys, workloads, shards]) stale.show([]);
       say(note, `Cannot read the load: ${error instanceof Error ? error.message : String(error)}`);
     }
     setTimeout(refresh, REFRESH_MS);

@@ -5,6 +5,7 @@ import { cluster } from "./cluster.js";
 import { commandLine } from "./command-line.js";
 import { command } from "./doing.js";
 import { beginning, fill, make, say } from "./dom.js";
+import { saveInputs } from "./saved-inputs.js";
 import { callTarget, latency, quoted, segment } from "./words.js";
 
 /** A reply that is longer is cut here: it is to be looked at. */
@@ -28,6 +29,7 @@ export function callPart(name, key, after) {
     input: describe,
   });
   const body = make("textarea", { id: "body", rows: 2, spellcheck: "false", input: describe });
+  saveInputs(`${name}/${key}`, method, body);
   const button = make("button", { type: "submit", class: "do" }, "Call");
   const same = make("div");
   const outcome = make("p", { class: "result", role: "status" });

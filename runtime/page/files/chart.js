@@ -54,6 +54,7 @@ export function chart(title, lines, worded) {
   );
   /** @type {T[]} */
   let moments = [];
+  let isStale = false;
 
   /** @param {PointerEvent} [event] */
   function point(event) {
@@ -63,18 +64,23 @@ export function chart(title, lines, worded) {
     const moment = moments[place];
     pointer.setAttribute("d", event && last > 0 ? `M${(place / last) * WIDTH},0V${HEIGHT}` : "");
     lines.forEach((line, index) => {
-      const value = moment && line.of(moment);
+      const value = moment && (event || !isStale) ? line.of(moment) : undefined;
       const element = values[index];
       if (element) say(element, value === null || value === undefined ? "–" : worded(value));
     });
-    say(to, event && moment ? clock(moment.at_unix_ms) : "now");
+    say(to, (event || isStale) && moment ? clock(moment.at_unix_ms) : "now");
   }
 
   return {
     element,
-    /** @param {T[]} news */
-    show(news) {
+    /**
+     * @param {T[]} news
+     * @param {boolean} stale whether newer values exist, but could not be read
+     */
+    show(news, stale) {
       moments = news;
+      isStale = stale;
+      element.classList.toggle("stale", stale);
       const all = lines.flatMap((line) => news.map((moment) => line.of(moment) ?? 0));
       const most = rounded(Math.max(...all, 0));
       const y = (/** @type {number} */ value) => HEIGHT - (value / most) * (HEIGHT - 4) - 2;

@@ -41,6 +41,8 @@ class Cluster extends EventTarget {
   /** @type {Moved[]} what has moved last */
   moved = [];
   shards = new ShardMap();
+  /** @type {Map<Topic, string>} The error of each topic whose last request failed. Its data is stale. */
+  failures = new Map();
   /** @type {AbortController | null} */
   #running = null;
 
@@ -110,8 +112,10 @@ class Cluster extends EventTarget {
       traffic: null,
       happenings: [],
       shards: new ShardMap(),
+      failures: new Map(),
     });
     this.link = { state: "waiting" };
+    this.#tell("link");
   }
 
   /**
@@ -197,10 +201,31 @@ class Cluster extends EventTarget {
     );
   }
 
+  /**
+   * Requests a topic's data, and reports a failure to its listeners.
+   *
+   * @template T
+   * @param {'status' | 'shards' | 'workloads' | 'traffic'} topic
+   * @param {AbortSignal} signal
+   * @returns {Promise<T>}
+   */
+  async #read(topic, signal) {
+    try {
+      const data = await read(`/v1/${topic}`, { signal });
+      this.failures.delete(topic);
+      return data;
+    } catch (error) {
+      if (signal.aborted) throw error;
+      this.failures.set(topic, error instanceof Error ? error.message : String(error));
+      this.#tell(topic);
+      throw error;
+    }
+  }
+
   /** @param {AbortSignal} signal */
   async #readStatus(signal) {
     try {
-      this.status = await read("/v1/status", { signal });
+      this.status = await this.#read("status", signal);
     } catch (error) {
       if (error instanceof Failure && error.isUnreachable) doubt();
       throw error;
@@ -210,19 +235,19 @@ class Cluster extends EventTarget {
 
   /** @param {AbortSignal} signal */
   async #readShards(signal) {
-    this.#move(this.shards.replace(await read("/v1/shards", { signal })));
+    this.#move(this.shards.replace(await this.#read("shards", signal)));
     this.#tell("shards");
   }
 
   /** @param {AbortSignal} signal */
   async #readWorkloads(signal) {
-    this.workloads = await read("/v1/workloads", { signal });
+    this.workloads = await this.#read("workloads", signal);
     this.#tell("workloads");
   }
 
   /** @param {AbortSignal} signal */
   async #readTraffic(signal) {
-    this.traffic = await read("/v1/traffic", { signal });
+    this.traffic = await this.#read("traffic", signal);
     this.#tell("traffic");
   }
 }

@@ -2,7 +2,7 @@
 // something, and says what came of it.
 
 import { commandOf } from "./actions.js";
-import { may, send } from "./api.js";
+import { Failure, may, send } from "./api.js";
 import { fill, make, say } from "./dom.js";
 
 /** @import { Action } from './actions.js' */
@@ -31,23 +31,55 @@ export function doing(action, options = {}) {
     say(result, `Requires the ${action.role} role.`);
   }
   async function press() {
-    if (action.question && !(await isSure(action))) return;
+    const question = action.question?.();
+    if (question && !(await isSure(action, action.label, question, command(commandOf(action))))) return;
     button.disabled = true;
     result.className = "result";
     say(result, "In progress…");
     try {
-      const response = await send(action.method, action.path, { query: action.query, body: action.body });
+      const reply = await (await submit(action))?.json();
       say(result, "");
-      told(action.done(await response.json()));
+      if (!reply) return;
+      told([action.done(reply), ...(reply.notes ?? [])].join(" "));
       options.after?.();
     } catch (error) {
+      const text = failureText(error);
+      // After a change of version, this button is replaced, and its message with it.
+      const isOutdated = action.query?.expect !== undefined && error instanceof Failure && error.status === 409;
+      const isReplaced = isOutdated || !result.isConnected;
       result.classList.add("bad");
-      say(result, `Failed: ${error instanceof Error ? error.message : error}`);
+      say(result, isReplaced ? "" : text);
+      if (isReplaced) told(text, "bad");
     } finally {
       button.disabled = false;
     }
   }
   return make("div", { class: "doing" }, button, options.isShort ? null : command(commandOf(action)), result);
+}
+
+/** @param {unknown} error */
+function failureText(error) {
+  if (!(error instanceof Failure)) return `Failed: ${error instanceof Error ? error.message : error}`;
+  if (error.isUnreachable) return `No reply: ${error.message}. The change may have been made.`;
+  return `Failed: ${error.message}`;
+}
+
+/**
+ * Sends an action's request. If the node objects to its consequences, shows them and asks whether to
+ * force it.
+ *
+ * @param {Action} action
+ * @returns {Promise<Response | undefined>} undefined if the operator declines
+ */
+async function submit(action) {
+  const { method, path, query, body } = action;
+  try {
+    return await send(method, path, { query, body });
+  } catch (error) {
+    if (!(error instanceof Failure && error.code === "needs-force")) throw error;
+    const isForced = await isSure({ ...action, kind: "harm" }, `${action.label} anyway`, error.message);
+    return isForced ? send(method, path, { query: { ...query, force: true }, body }) : undefined;
+  }
 }
 
 /** How long it is told what came of an action. */
@@ -57,10 +89,11 @@ const TOLD_MS = 12_000;
  * Tells what came of an action, over the page: what was changed often takes its own button away.
  *
  * @param {string} text
+ * @param {'' | 'bad'} [tone]
  */
-function told(text) {
+function told(text, tone = "") {
   const place = document.getElementById("told");
-  const line = make("p", { class: "card" }, text);
+  const line = make("p", { class: `card ${tone}` }, text);
   place?.append(line);
   setTimeout(() => line.remove(), TOLD_MS);
 }
@@ -120,15 +153,20 @@ async function isCopied(element) {
  * Asks whether something is really to be done.
  *
  * @param {Action} action
+ * @param {string} label
+ * @param {string} consequences one on each line
+ * @param {HTMLElement} [equivalent] the command
  * @returns {Promise<boolean>}
  */
-function isSure(action) {
+function isSure(action, label, consequences, equivalent) {
   const no = make("button", { value: "no", autofocus: true }, "Cancel");
-  const yes = make("button", { value: "yes", class: action.kind === "harm" ? "harm" : "do" }, action.label);
-  const title = make("h2", { id: "question" }, `${action.label}?`);
-  const buttons = make("form", { method: "dialog", class: "row" }, no, yes);
+  const yes = make("button", { value: "yes", class: action.kind === "harm" ? "harm" : "do" }, label);
+  const title = make("h2", { id: "question" }, `${label}?`);
+  // The dialog may have opened under the second click of a double click.
+  const click = (/** @type {MouseEvent} */ event) => void (event.detail > 1 && event.preventDefault());
+  const buttons = make("form", { method: "dialog", class: "row", click }, no, yes);
   const dialog = make("dialog", { "aria-labelledby": "question" });
-  fill(dialog, title, make("p", {}, action.question?.()), command(commandOf(action)), buttons);
+  fill(dialog, title, ...consequences.split("\n").map((line) => make("p", {}, line)), equivalent, buttons);
   document.body.append(dialog);
   dialog.showModal();
   return new Promise((resolve) => {

@@ -64,7 +64,7 @@ export async function follow({ happened, linked }, signal) {
     } catch (error) {
       if (signal.aborted) return;
       if (error instanceof Failure && !error.isUnreachable && error.status < 500) throw error;
-      why = error instanceof Failure ? error.message : "the node is unreachable";
+      why = error instanceof Failure ? error.message : "the connection was lost";
     } finally {
       silence.end();
     }

@@ -3,7 +3,7 @@
 import { changeMessage, changeTimer } from "./actions.js";
 import { may, read } from "./api.js";
 import { doing } from "./doing.js";
-import { list, make, say } from "./dom.js";
+import { fill, list, make, say } from "./dom.js";
 import { ago, segment, span } from "./words.js";
 
 /** @import { Message, Messages, Timer, Timers } from '../shapes.js' */
@@ -58,14 +58,19 @@ export function waitingRows(name, which, signal) {
         rows,
         items,
         (item) => item.id,
-        (item) => ({ element: item.row(), show: () => {} }),
+        () => {
+          const element = make("li");
+          return { element, show: (item) => fill(element, ...item.row()) };
+        },
       );
       const unknown =
         timers.unknown_shards + messages.unknown_shards > 0 ? "Some shards did not respond. " : "";
       const more = timers.more || messages.more ? `Showing at most ${ROWS_MAX} of each. ` : "";
       say(note, `${unknown}${more}${items.length === 0 ? "No timers or messages." : ""}`);
     } catch (error) {
-      if (!signal.aborted) say(note, error instanceof Error ? error.message : "");
+      if (signal.aborted) return;
+      fill(rows);
+      say(note, error instanceof Error ? error.message : "");
     }
   };
   return { element: make("div", {}, rows, note), show };
@@ -118,14 +123,12 @@ function messageRow(name, message, after) {
  */
 function row(title, about, item, actions) {
   const waits = item.waits_for ? `. Waiting for ${WAITS_FOR[item.waits_for] ?? item.waits_for}.` : "";
-  return make(
-    "li",
-    {},
+  return [
     make("div", {}, make("strong", {}, title), ` ${about}${waits}`),
     item.body && make("pre", {}, item.body),
     item.trouble && make("p", { class: "result bad" }, item.trouble),
     make("div", { class: "remedies" }, ...actions),
-  );
+  ];
 }
 
 /**

@@ -101,6 +101,18 @@ const WORDS = {
   gap: () => "Older events are no longer available",
 };
 
+/**
+ * Returns a line for each group of shards that an event has moved.
+ *
+ * @param {Happening} event
+ */
+export function movedShards(event) {
+  return (event.moves ?? []).map(({ from, to, shards }) => {
+    const route = from === to ? `Replicas, owner ${cluster.nameOf(to)}` : `${cluster.nameOf(from)} → ${cluster.nameOf(to)}`;
+    return `${route}: ${shards.replaceAll(",", ", ")}`;
+  });
+}
+
 /** @param {Happening} event */
 function moved(event) {
   const moves = event.moves ?? [];

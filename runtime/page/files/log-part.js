@@ -4,6 +4,7 @@ import { lines } from "./api.js";
 import { cluster } from "./cluster.js";
 import { command } from "./doing.js";
 import { make, say } from "./dom.js";
+import { saveInputs } from "./saved-inputs.js";
 import { clock, count, quoted } from "./words.js";
 
 /** Lines that are shown; older ones go. */
@@ -17,7 +18,9 @@ const TAIL = 100;
  */
 export function logPart(name, signal) {
   const rows = make("ol", { class: "log", tabindex: "0", "aria-label": `Logs for ${name}` });
-  const note = make("p", { class: "note", role: "status" }, "No logs yet.");
+  const note = make("p", { class: "note", role: "status" });
+  const search = make("input", { id: "log-search", type: "search", autocomplete: "off", spellcheck: "false" });
+  saveInputs(name, search);
   let open = new AbortController();
   signal.addEventListener("abort", () => open.abort());
   const toggle = () => {
@@ -27,12 +30,19 @@ export function logPart(name, signal) {
     open = new AbortController();
     follow(open.signal);
   };
+  const submit = (/** @type {SubmitEvent} */ event) => {
+    event.preventDefault();
+    toggle();
+  };
   const follow = async (/** @type {AbortSignal} */ until) => {
     try {
-      const query = { workload: name, tail: TAIL, follow: true, everywhere: true };
-      for await (const line of await lines("/v1/logs", { query, signal: until }))
-        if (line) add(JSON.parse(line));
-      say(note, "The log stream ended. Close and reopen this section to reconnect.");
+      const containing = search.value || undefined;
+      const query = { workload: name, containing, tail: TAIL, follow: true, everywhere: true };
+      say(note, "Loading…");
+      const stream = await lines("/v1/logs", { query, signal: until });
+      say(note, containing ? "No matching lines yet." : "No logs yet.");
+      for await (const line of stream) if (line && !until.aborted) add(JSON.parse(line));
+      say(note, "The log stream ended. Select Search to reconnect.");
     } catch (error) {
       if (!until.aborted) say(note, `Log stream failed: ${error instanceof Error ? error.message : error}`);
     }
@@ -54,6 +64,13 @@ export function logPart(name, signal) {
     "details",
     { class: "card", toggle },
     make("summary", {}, make("h3", {}, "Logs")),
+    make(
+      "form",
+      { class: "row", submit },
+      make("label", { for: search.id }, "Containing"),
+      search,
+      make("button", { type: "submit" }, "Search"),
+    ),
     note,
     rows,
     command(`shardloom logs ${quoted(name)} --follow`),

@@ -6,6 +6,7 @@ import { fill, make, say } from "./dom.js";
 import { mapView } from "./map-view.js";
 import { nowView } from "./now-view.js";
 import { objectView } from "./object-view.js";
+import { forgetInputs } from "./saved-inputs.js";
 import { signingIn } from "./signing-in.js";
 import { clock } from "./words.js";
 import { workloadsView } from "./workloads-view.js";
@@ -37,7 +38,7 @@ let go;
 function show() {
   const [wanted = "", ...path] = location.hash.slice(1).split("/").map(decoded);
   const before = name;
-  name = wanted in VIEWS ? wanted : "now";
+  name = Object.hasOwn(VIEWS, wanted) ? wanted : "now";
   const view = VIEWS[name];
   if (before !== name && view) {
     for (const anchor of views.children) {
@@ -83,6 +84,7 @@ function enter() {
 function leave(why) {
   shown.abort();
   cluster.stop();
+  forgetInputs();
   views.hidden = true;
   fill(account);
   document.title = "Sign in – Shardloom";

@@ -44,10 +44,19 @@ export function nodePanel(id, signal) {
     const now = `${node.state} ${node.role} ${node.drained}`;
     if (now === shown) return;
     shown = now;
-    fill(actions, ...actionsFor(node).map((action) => doing(action)));
+    const buttons = actionsFor(node).map((action) => doing(action));
+    fill(actions, ...(node.state === "silent" ? recoveryAdvice(buttons) : buttons));
   };
   cluster.watch(["status"], show, signal);
   return make("div", {}, title, facts, actions);
+}
+
+/** @param {HTMLElement[]} removal */
+function recoveryAdvice(removal) {
+  return [
+    make("p", {}, "Start the node, or check its network and disk. It rejoins automatically, with its data."),
+    make("details", {}, make("summary", {}, "If the node is permanently lost"), ...removal),
+  ];
 }
 
 /**

@@ -6,13 +6,14 @@ import { chart } from "./chart.js";
 import { cluster } from "./cluster.js";
 import { command, doing } from "./doing.js";
 import { cell, fill, list, make, say, table } from "./dom.js";
-import { story, told } from "./happenings.js";
+import { failingRow, failingWorkloads } from "./failing-workloads.js";
+import { movedShards, story, told } from "./happenings.js";
 import { troubleOf } from "./remedies.js";
 import { tokensPart } from "./tokens-part.js";
 import { ago, clock, count, latency, moment, number, percent, rate, segment, span } from "./words.js";
 
 /** @import { Action } from './actions.js' */
-/** @import { Happening, Status, Traffic, TrafficMoment } from '../shapes.js' */
+/** @import { Happening, Status, TrafficMoment } from '../shapes.js' */
 
 /** Events that are shown. */
 const NEWS_MAX = 30;
@@ -36,24 +37,26 @@ export function nowView(place, signal) {
   const facts = make("p");
   const verdict = make("section", { class: "card verdict", "aria-live": "polite" }, title, facts);
   const troubles = make("ul", { class: "troubles", "aria-label": "Warnings" });
+  const failing = make("ul", { class: "troubles", "aria-label": "Failing workloads" });
   const traffic = trafficPart();
   const news = make("ol", { class: "news" });
   const happened = make("section", { class: "card" }, make("h2", {}, "Events"), news);
   const busiest = make("section", { class: "card" }, make("h2", {}, "Busiest"), busiestPart(signal));
-  fill(place, verdict, troubles, traffic.element, busiest, happened, may("admin") && tokensPart(signal));
+  const tokens = may("admin") && tokensPart(signal);
+  fill(place, verdict, troubles, failing, traffic.element, busiest, happened, tokens);
 
   const showStatus = () => {
-    const { status } = cluster;
-    if (!status) return;
-    const worse = status.health === "ok" && status.warnings.length > 0 ? "care" : status.health;
-    verdict.dataset.health = worse;
-    const words = VERDICTS[/** @type {keyof typeof VERDICTS} */ (status.health)] ?? VERDICTS.unknown;
-    say(title, worse === "care" ? "Available, with warnings" : words);
-    say(facts, factsOf(status));
-    list(troubles, status.warnings, unchanging, troubleRow);
-    document.title = `${status.health === "ok" ? "" : `${status.health}: `}Overview – Shardloom`;
+    const failure = cluster.failures.get("status");
+    const status = failure ? null : cluster.status;
+    if (!status && !failure) return;
+    const { health, text } = verdictOf(status);
+    verdict.dataset.health = health;
+    say(title, text);
+    say(facts, status ? factsOf(status) : `Cannot read the status: ${failure}.`);
+    list(troubles, status?.warnings ?? [], unchanging, troubleRow);
+    list(failing, failingWorkloads(), (workload) => workload.name, failingRow);
+    document.title = `${status?.health === "ok" ? "" : `${health}: `}Overview – Shardloom`;
   };
-  const showTraffic = () => cluster.traffic && traffic.show(cluster.traffic);
   const showNews = () => {
     list(
       news,
@@ -62,9 +65,19 @@ export function nowView(place, signal) {
       newsRow,
     );
   };
-  cluster.watch(["status", "workloads"], showStatus, signal);
-  cluster.watch(["traffic"], showTraffic, signal);
+  cluster.watch(["status", "workloads", "traffic"], showStatus, signal);
+  cluster.watch(["traffic"], traffic.show, signal);
   cluster.watch(["happened", "status"], showNews, signal);
+}
+
+/** @param {Status | null} status */
+function verdictOf(status) {
+  const health = status?.health ?? "unknown";
+  if (health !== "ok") return { health, text: VERDICTS[/** @type {keyof typeof VERDICTS} */ (health)] ?? VERDICTS.unknown };
+  const failing = failingWorkloads().length;
+  if (failing > 0) return { health: "care", text: `Available, with errors in ${count(failing, "workload")}` };
+  if (status?.warnings.length || cluster.failures.has("traffic")) return { health: "care", text: "Available, with warnings" };
+  return { health, text: cluster.traffic ? VERDICTS.ok : "Available" };
 }
 
 /** @param {Status} status */
@@ -137,11 +150,14 @@ function newsRow(first) {
   const text = make("span");
   const at = first.at_unix_ms;
   const when = make("time", { title: at ? moment(at) : `Raft index ${first.index}` });
-  const element = make("li", {}, when, text);
+  const shards = make("pre");
+  const moves = make("details", { class: "moved" }, make("summary", {}, "List shards"), shards);
+  const element = make("li", {}, when, make("div", {}, text, first.moves && moves));
   const show = (/** @type {Happening} */ event) => {
     const { text: words, tone } = told(event);
     element.className = tone;
     say(text, words);
+    say(shards, movedShards(event).join("\n"));
     const isNew = Date.now() - (at ?? 0) < CLOCK_MS_MAX;
     say(when, !at ? "–" : isNew ? clock(at) : ago(at));
   };
@@ -180,10 +196,19 @@ function trafficPart() {
   ]);
   const note = make("p", { class: "note" });
   const table_ = make("section", { class: "card" }, make("h2", {}, "Workloads (last minute)"), rows, note);
-  const element = make("div", { class: "traffic" }, calls.element, slow.element, wrong.element, table_);
-  const show = (/** @type {Traffic} */ traffic) => {
+  const gaps = make("section", { class: "card bad", role: "status" });
+  const element = make("div", { class: "traffic" }, gaps, calls.element, slow.element, wrong.element, table_);
+  const show = () => {
+    const { traffic } = cluster;
+    const failure = cluster.failures.get("traffic");
+    const missing = traffic?.not_counted_on.map((id) => cluster.nameOf(id)).join(", ");
+    const incomplete = missing ? `These figures exclude all calls on ${missing} (no response).` : "";
+    say(gaps, failure ? `Current traffic is unknown: ${failure}.` : incomplete);
+    gaps.hidden = !failure && !missing;
+    table_.hidden = Boolean(failure);
+    if (!traffic) return;
     every = traffic.every_seconds;
-    for (const one of [calls, slow, wrong]) one.show(traffic.moments);
+    for (const one of [calls, slow, wrong]) one.show(traffic.moments, Boolean(failure));
     list(
       body,
       traffic.workloads,
@@ -209,18 +234,8 @@ function trafficPart() {
       },
     );
     rows.hidden = traffic.workloads.length === 0;
-    const missing = traffic.not_counted_on.map((id) => cluster.nameOf(id)).join(", ");
     const seen = traffic.moments.length * every;
-    say(
-      note,
-      rows.hidden
-        ? "No workloads deployed."
-        : missing
-          ? `Excludes calls on ${missing} (no response).`
-          : seen < 60
-            ? `Based on ${span(seen)} of data.`
-            : "",
-    );
+    say(note, rows.hidden ? "No workloads deployed." : seen < 60 ? `Based on ${span(seen)} of data.` : "");
   };
   return { element, show };
 }

@@ -6,6 +6,7 @@ import { cell, fill, make, say, table } from "./dom.js";
 import { loader } from "./loader.js";
 import { objectWorkload } from "./object-support.js";
 import { pager } from "./pager.js";
+import { saveInputs, savedState } from "./saved-inputs.js";
 import { bytes, count, percent, segment } from "./words.js";
 
 /** @import { Objects } from '../shapes.js' */
@@ -41,10 +42,10 @@ function listing(name, signal) {
   const rows = make("div");
   const buttons = pager(turn);
   const { status, load } = loader(signal, clear);
-  let prefix = "";
-  let index = 0;
-  /** @type {(string | undefined)[]} The `after` cursor of each page. The first page has none. */
-  let cursors = [];
+  // Each page but the first has an `after` cursor.
+  /** @type {{ prefix?: string, index: number, cursors: (string | undefined)[] }} */
+  const position = savedState(`objects ${name}`, { index: 0, cursors: [] });
+  saveInputs(name, input);
 
   function clear() {
     fill(rows);
@@ -55,17 +56,15 @@ function listing(name, signal) {
   /** @param {SubmitEvent} event */
   function submit(event) {
     event.preventDefault();
-    prefix = input.value;
-    index = 0;
-    cursors = [];
-    refresh.hidden = false;
+    Object.assign(position, { prefix: input.value, index: 0, cursors: [] });
     clear();
     turn(0);
   }
 
   /** @param {number} step */
   function turn(step) {
-    void load((until) => showPage(until, index + step));
+    refresh.hidden = false;
+    void load((until) => showPage(until, position.index + step));
   }
 
   /**
@@ -74,14 +73,15 @@ function listing(name, signal) {
    * @returns {Promise<string>}
    */
   async function showPage(until, target) {
+    const { prefix, cursors } = position;
     // One extra object shows whether another page exists. The API's `next` is also set for a full last page.
     const query = { prefix, after: cursors[target], limit: PAGE_OBJECTS + 1, sizes: true };
     /** @type {Objects} */
     const page = await read(`/v1/workloads/${segment(name)}/objects`, { query, signal: until });
     const keys = page.objects.slice(0, PAGE_OBJECTS);
-    index = target;
-    cursors[index + 1] = keys.at(-1);
-    buttons.show(index, page.objects.length > keys.length || page.next !== null);
+    position.index = target;
+    cursors[target + 1] = keys.at(-1);
+    buttons.show(target, page.objects.length > keys.length || page.next !== null);
     fill(rows, keys.length > 0 && objectTable(name, keys, page.bytes));
     const incomplete = `This list may be incomplete: ${count(page.unknown_shards, "shard")} could not be read.`;
     say(warning, page.unknown_shards > 0 ? incomplete : "");
@@ -97,6 +97,7 @@ function listing(name, signal) {
     make("button", { type: "submit", class: "do" }, "List objects"),
     refresh,
   );
+  if (position.prefix !== undefined) turn(0);
   return [form, warning, status, rows, buttons.element];
 }
 

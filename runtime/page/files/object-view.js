@@ -101,11 +101,30 @@ export function objectView(place, signal) {
       return;
     }
     key.value = id;
-    const { signal: until } = open;
-    const show = () => fill(found, ...parts(name, id, until));
-    // How a workload is called hangs on what it is.
-    cluster.workloads ? show() : cluster.addEventListener("workloads", show, { once: true, signal: until });
+    showWhileDeployed(found, name, id, open.signal);
   };
+}
+
+/**
+ * @param {HTMLElement} place
+ * @param {string} name
+ * @param {string} key
+ * @param {AbortSignal} signal
+ */
+function showWhileDeployed(place, name, key, signal) {
+  /** @type {boolean | undefined} */
+  let wasDeployed;
+  let shown = new AbortController();
+  const show = () => {
+    const isDeployed = cluster.workloads?.some((workload) => workload.name === name);
+    if (isDeployed === wasDeployed) return;
+    wasDeployed = isDeployed;
+    shown.abort();
+    shown = new AbortController();
+    if (isDeployed) fill(place, ...parts(name, key, AbortSignal.any([signal, shown.signal])));
+    else fill(place, make("p", { class: "card" }, `${name} is not deployed.`));
+  };
+  cluster.watch(["workloads"], show, signal);
 }
 
 /**

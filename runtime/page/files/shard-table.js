@@ -2,6 +2,7 @@
 
 import { cluster } from "./cluster.js";
 import { cell, list, make, say, table } from "./dom.js";
+import { saveInputs, savedState } from "./saved-inputs.js";
 import { count, number } from "./words.js";
 
 /** @import { Shard } from '../shapes.js' */
@@ -22,6 +23,9 @@ export function shardTable(signal) {
   const owner = make("select", { id: "owner", change: again });
   const states = Object.entries(STATES).map(([state, text]) => make("option", { value: state }, text));
   const state = make("select", { id: "state", change: again }, ...states);
+  const view = savedState("shard table", { isOpen: false });
+  listOwners();
+  saveInputs("shards", owner, state);
   const { element, body } = table("Shards", ["Shard", "State", "Owner", "Replicas", "Weight"]);
   const before = make("button", { type: "button", click: () => turn(-ROWS_MAX) }, "Previous");
   const after = make("button", { type: "button", click: () => turn(ROWS_MAX) }, "Next");
@@ -39,7 +43,7 @@ export function shardTable(signal) {
   );
   const details = make(
     "details",
-    { class: "card", toggle: show },
+    { class: "card", open: view.isOpen, toggle: show },
     make("summary", {}, make("h2", {}, "Shard table")),
     filter,
     element,
@@ -56,8 +60,7 @@ export function shardTable(signal) {
     show();
   }
 
-  function show() {
-    if (!details.open) return;
+  function listOwners() {
     const nodes = [{ id: "", name: "All nodes" }, ...(cluster.status?.nodes ?? [])];
     list(
       owner,
@@ -65,6 +68,12 @@ export function shardTable(signal) {
       (node) => node.id,
       (node) => ({ element: make("option", { value: node.id }, node.name || node.id), show: () => {} }),
     );
+  }
+
+  function show() {
+    view.isOpen = details.open;
+    if (!details.open) return;
+    listOwners();
     const wanted = cluster.shards.rows.filter(
       (row) => (!owner.value || row.owner === owner.value) && (!state.value || row.state === state.value),
     );

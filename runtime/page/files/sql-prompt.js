@@ -6,6 +6,7 @@ import { command } from "./doing.js";
 import { fill, make } from "./dom.js";
 import { loader } from "./loader.js";
 import { paged } from "./pager.js";
+import { saveInputs } from "./saved-inputs.js";
 import { PAGE_ROWS, readSql, resultTable } from "./sql-results.js";
 import { count } from "./words.js";
 
@@ -29,6 +30,7 @@ export function sqlPrompt(name, key, signal) {
     spellcheck: "false",
     keydown,
   });
+  saveInputs(`${name}/${key}`, input);
   const note = may("admin") ? "Ctrl+Enter runs it. Reads are recorded in the audit log." : "Requires the admin role.";
   const button = make("button", { type: "submit", class: "do", disabled: !may("admin") }, "Run query");
   const form = make(

@@ -2,6 +2,7 @@
 
 import { may, read } from "./api.js";
 import { cell, fill, make, say, table } from "./dom.js";
+import { saveInputs, savedState } from "./saved-inputs.js";
 import { count, moment, segment } from "./words.js";
 
 /** @import { WorkflowRun, WorkflowRuns } from '../shapes.js' */
@@ -29,6 +30,9 @@ export function workflowRuns(name, signal) {
   const status = make("select", { id: "run-status", change: () => void load() }, ...options);
   const version = make("input", { id: "run-version", type: "number", min: "1" });
   const prefix = make("input", { id: "run-prefix", autocomplete: "off", autocapitalize: "off" });
+  saveInputs(name, status, version, prefix);
+  // The saved filter may match no run, and must still be shown.
+  const known = savedState(`runs ${name}`, { hasRuns: false });
   const submit = (/** @type {SubmitEvent} */ event) => {
     event.preventDefault();
     void load();
@@ -48,7 +52,7 @@ export function workflowRuns(name, signal) {
   const note = make("p", { class: "note", role: "status" });
   const more = make("div");
   const title = make("h2", {}, "Workflow runs");
-  const element = make("section", { class: "card runs", hidden: true }, title, form, runs.element, note, more);
+  const element = make("section", { class: "card runs", hidden: !known.hasRuns }, title, form, runs.element, note, more);
   let latestLoad = 0;
 
   const readFilter = () => ({
@@ -78,7 +82,8 @@ export function workflowRuns(name, signal) {
       say(note, `Cannot list the runs: ${failure instanceof Error ? failure.message : String(failure)}`);
       return;
     }
-    if (found.length > 0) element.hidden = false;
+    known.hasRuns ||= found.length > 0;
+    element.hidden = !known.hasRuns;
     fill(runs.body, ...found.map((run) => runRow(name, run)));
     const missing = unknownShards > 0 ? ` The runs of ${count(unknownShards, "shard")} could not be read.` : "";
     say(note, `${count(found.length, "run")}.${missing}`);

@@ -30,7 +30,8 @@ export function workloadsView(place, signal) {
     make("p", {}, "No workloads deployed. To deploy one, run:"),
     command("shardloom deploy target/guests/counter.wasm"),
   );
-  fill(place, make("h1", {}, "Workloads"), none, make("nav", { "aria-label": "Workloads" }, names), details);
+  const failure = make("p", { class: "result bad", role: "status" });
+  fill(place, make("h1", {}, "Workloads"), failure, none, make("nav", { "aria-label": "Workloads" }, names), details);
   let chosen = "";
   let shown = "";
   let open = new AbortController();
@@ -38,23 +39,25 @@ export function workloadsView(place, signal) {
 
   const show = () => {
     const workloads = cluster.workloads;
+    const why = cluster.failures.get("workloads");
+    say(failure, why ? `Cannot read the current workloads: ${why}.` : "");
     if (!workloads) return;
     none.hidden = workloads.length > 0;
     list(names, workloads, (workload) => workload.name, nameRow);
-    const name =
-      workloads.some((workload) => workload.name === chosen) || chosen ? chosen : (workloads[0]?.name ?? "");
+    const name = chosen || (workloads[0]?.name ?? "");
+    const isDeployed = workloads.some((workload) => workload.name === name);
     for (const anchor of names.querySelectorAll("a")) {
-      anchor.getAttribute("href") === `#workloads/${segment(name)}`
+      anchor.getAttribute("href") === `#workloads/${encodeURIComponent(name)}`
         ? anchor.setAttribute("aria-current", "true")
         : anchor.removeAttribute("aria-current");
     }
-    if (name === shown) return;
-    shown = name;
+    if (shown === `${name} ${isDeployed}`) return;
+    shown = `${name} ${isDeployed}`;
     open.abort();
     open = new AbortController();
-    fill(details, name && one(name, open.signal));
+    fill(details, isDeployed ? one(name, open.signal) : name && make("p", { class: "card" }, `${name} is not deployed.`));
   };
-  cluster.watch(["workloads"], show, signal);
+  cluster.watch(["workloads", "status"], show, signal);
   return (/** @type {string[]} */ [name = ""]) => {
     chosen = name;
     show();
@@ -71,12 +74,40 @@ function nameRow(first) {
   );
   const show = (/** @type {Workload} */ workload) => {
     const canary = workload.canary && `canary version ${workload.canary.version}`;
-    say(
-      facts,
-      [`version ${workload.version}`, canary, workload.paused && "paused"].filter(Boolean).join(" · "),
-    );
+    const states = [workload.paused && "paused", fenceOf(workload.name) && "fenced"];
+    say(facts, [`version ${workload.version}`, canary, ...states].filter(Boolean).join(" · "));
   };
   return { element, show };
+}
+
+/**
+ * Returns the argument of `shardloom unfence`, if a write fence covers a workload.
+ *
+ * @param {string} name
+ */
+function fenceOf(name) {
+  const fences = cluster.status?.fences;
+  if (!fences) return undefined;
+  return typeof fences.cluster === "number" ? "--cluster" : Object.hasOwn(fences.workloads, name) ? name : undefined;
+}
+
+/**
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+function fencePart(name, signal) {
+  const element = make("div", { class: "card trouble" });
+  let shown = "";
+  const show = () => {
+    const fence = fenceOf(name) ?? "";
+    element.hidden = !fence;
+    if (fence === shown) return;
+    shown = fence;
+    const text = `${fence === name ? name : "The cluster"} is fenced: writes fail, and timers and messages wait.`;
+    fill(element, make("p", { class: "bad" }, text), command(`shardloom unfence ${fence}`));
+  };
+  cluster.watch(["status"], show, signal);
+  return element;
 }
 
 /**
@@ -89,6 +120,7 @@ function one(name, signal) {
   const facts = make("p", { role: "status" }, "Loading…");
   const versions = make("div", { class: "versions" });
   const actions = make("div", { class: "remedies" });
+  const endings = make("div", { class: "remedies" });
   const earlier = make("ul", { class: "plain" });
   const past = make(
     "details",
@@ -106,16 +138,17 @@ function one(name, signal) {
       facts,
       [
         workload.paused && "Timers and messages are paused.",
-        since && `Metrics since the last version change, at ${clock(since)}.`,
-        missing && `No data from ${missing}.`,
+        since && `Each node counts since the version change at ${clock(since)}, or since its own restart.`,
+        missing && `The figures exclude all calls on ${missing} (no response).`,
       ]
         .filter(Boolean)
         .join(" "),
     );
+    versions.classList.remove("stale");
     list(
       versions,
       running,
-      (version) => `${version.version} ${version.state}`,
+      (version) => `${version.version} ${version.state} ${workload.canary?.share}`,
       () => versionCard(workload, current),
     );
     const kept = workload.versions.filter((version) => version.state === "kept").reverse();
@@ -124,6 +157,8 @@ function one(name, signal) {
     // The buttons stay as long as what they do makes sense, and with them what came of a click.
     if (now === known) return;
     known = now;
+    const expect = workload.canary?.version ?? workload.version;
+    fill(endings, doing(undeploy(name, expect)), doing(deleteState(name, expect)));
     fill(
       earlier,
       ...kept.map((version) =>
@@ -131,16 +166,16 @@ function one(name, signal) {
           "li",
           {},
           `Version ${version.version}, deployed ${version.deployed_at_unix_ms ? ago(version.deployed_at_unix_ms) : `at Raft index ${version.deployed}`}`,
-          doing(rollBack(name, version.version)),
+          doing(rollBack(name, expect, version.version)),
         ),
       ),
     );
     const before = current?.before;
     const choices = workload.canary
-      ? [promote(name, workload.canary.version), rollBack(name)]
+      ? [promote(name, expect), rollBack(name, expect)]
       : [
           typeof before === "number" && kept.some((version) => version.version === before)
-            ? rollBack(name, before)
+            ? rollBack(name, expect, before)
             : undefined,
         ];
     choices.push(workload.paused ? resume(name) : pause(name));
@@ -151,7 +186,8 @@ function one(name, signal) {
       show(await read(`/v1/workloads/${segment(name)}`, { signal }));
     } catch (error) {
       if (signal.aborted) return;
-      say(facts, error instanceof Error ? error.message : "");
+      versions.classList.add("stale");
+      say(facts, `These versions and figures may be outdated: ${error instanceof Error ? error.message : error}.`);
     }
   };
   ask();
@@ -167,6 +203,7 @@ function one(name, signal) {
       make("h2", {}, name),
       make("a", { href: `#object/${segment(name)}` }, "Inspect an object"),
     ),
+    fencePart(name, signal),
     facts,
     versions,
     make("div", { class: "card" }, actions),
@@ -175,7 +212,7 @@ function one(name, signal) {
     objectList(name, signal),
     givenUpPart(name, signal),
     logPart(name, signal),
-    endPart(name, signal),
+    endPart(name, endings, signal),
   );
 }
 
@@ -183,14 +220,16 @@ function one(name, signal) {
  * What ends a workload, apart from what is done every day.
  *
  * @param {string} name
+ * @param {HTMLElement} buttons
  * @param {AbortSignal} signal
  */
-function endPart(name, signal) {
+function endPart(name, buttons, signal) {
   const size = make("p");
   const open = async () => {
     try {
       const state = await read(`/v1/workloads/${segment(name)}/state`, { signal });
-      say(size, `State size: ${count(state.bytes, "byte")} on ${count(state.shards, "shard")}.`);
+      const unread = state.unknown_shards > 0 ? ` ${count(state.unknown_shards, "shard")} could not be read.` : "";
+      say(size, `State size: ${count(state.bytes, "byte")} on ${count(state.shards, "shard")}.${unread}`);
     } catch (error) {
       say(size, error instanceof Error ? error.message : "");
     }
@@ -200,6 +239,6 @@ function endPart(name, signal) {
     { class: "card", toggle: open },
     make("summary", {}, make("h3", {}, "Remove workload")),
     size,
-    make("div", { class: "remedies" }, doing(undeploy(name)), doing(deleteState(name))),
+    buttons,
   );
 }

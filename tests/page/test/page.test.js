@@ -287,6 +287,8 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     await page.getByRole("dialog").getByRole("button", { name: "Delete" }).click();
     await message.waitFor({ state: "detached" });
     await page.close();
+    // Its error would keep later tests from seeing a healthy cluster.
+    await nodes.command("undeploy", "accounts");
   });
 
   test("a workflow run shows its steps as text, and refreshes until it finishes", async () => {
@@ -343,8 +345,9 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     await (await notRun).finished();
     assert.equal(await card.isVisible(), false);
     await page.close();
-    // The dead letter would keep later tests from seeing a healthy cluster.
+    // The dead letter and the errors would keep later tests from seeing a healthy cluster.
     await nodes.ask("POST", "/v1/workloads/orders/erase", { key: "o1" });
+    await nodes.command("undeploy", "orders");
   });
 
   test("the log of a workload comes from all nodes, as it is written", async () => {
@@ -404,10 +407,13 @@ describe("the page", { skip, timeout: 300_000 }, () => {
     await nodes.kill(2);
     await now.getByText(/^Node-3 \(127[.\d]+:\d+\) has not responded/).waitFor();
     await now.getByText(/^For \d+ s$/).waitFor();
+    await now.getByRole("link", { name: "View node-3" }).click();
+    await now.getByText("If the node is permanently lost").click();
     await now.getByText("shardloom node remove node-3 --force").waitFor();
     await now.getByRole("button", { name: "Permanently remove node-3" }).click();
     await now.getByRole("dialog").getByText("Do this only if node-3 will never return").waitFor();
     await now.keyboard.press("Escape");
+    await go(now, "now");
     await until("a tile without shards", async () =>
       /silent.* 0 shards/.test((await tile.textContent()) ?? ""),
     );
