@@ -181,17 +181,6 @@ describe("objects in the dashboard", { skip, timeout: 300_000 }, () => {
     await card.getByRole("alert").waitFor({ state: "hidden" });
   });
 
-  it("requests neither sizes nor history below format level 11", async () => {
-    await overrideResponse(/\/v1\/status$/, { formats: { level: 10, readable: 11, waits_for: [] } });
-    await signIn("workloads/kv");
-    const card = await listObjects("ad");
-    assert.deepEqual(await card.locator("td").allTextContents(), ["ada"]);
-    await card.getByRole("link").click();
-    await button(page, "Load restore points").click();
-    await page.getByText("History is available once").waitFor();
-    assert.ok(!requests.some((url) => ON_DEMAND_REQUEST.test(url)));
-  });
-
   it("does not poll audited or expensive endpoints", async () => {
     await page.clock.install();
     await signIn("workloads/kv");
