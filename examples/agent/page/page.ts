@@ -7,7 +7,11 @@ import type { ClientMessage, Entry, ServerMessage } from "../chat/handler.ts";
 const find = <T extends HTMLElement>(selector: string) => document.querySelector(selector) as T;
 const params = new URLSearchParams(location.search);
 const chat = new Client((params.get("nodes") ?? location.origin).split(",")).object<Chat>("chat", params.get("chat") ?? "first");
-const socket = chat.$connect();
+const socket = chat.$connect({ onBreak: showBreak });
+const question = find<HTMLInputElement>("input");
+/** The question in flight, and the history before it. It stays in the input until the history has it. */
+let pending: { text: string; before: string } | undefined;
+let entries: Entry[] = [];
 let answer = new TextAssembler();
 /** Set while the socket's `onConnect` has not run. */
 let feed: ReturnType<typeof chat.history.subscribe> | undefined;
@@ -25,13 +29,28 @@ function showHistory(history: Entry[]) {
   find<HTMLButtonElement>("#ask").disabled = isAnswering;
   find<HTMLButtonElement>("#stop").disabled = !isAnswering;
   answer = new TextAssembler();
+  entries = history;
+  confirmQuestion();
+}
+
+function confirmQuestion() {
+  const last = entries.findLast(({ role }) => role === "user");
+  if (!pending || !last || JSON.stringify(entries) === pending.before) return;
+  if (last.content !== (last.note ? pending.text.slice(0, last.content.length) : pending.text)) return;
+  if (question.value === pending.text) question.value = "";
+  pending = undefined;
+}
+
+function showBreak() {
+  find<HTMLButtonElement>("#ask").disabled = true;
+  showError("Reconnecting…");
 }
 
 function showError(error: unknown) {
   find("[role=alert]").textContent = String(error);
 }
 
-const send = (message: ClientMessage) => socket.send(JSON.stringify(message));
+const send = (message: ClientMessage) => socket.send(JSON.stringify(message)).catch(showError);
 
 async function catchUp() {
   feed?.close();
@@ -40,7 +59,10 @@ async function catchUp() {
 
 async function listen() {
   for await (const update of socket) {
-    if (update.kind === "open") catchUp().catch(showError);
+    if (update.kind === "open") {
+      showError("");
+      catchUp().catch(showError);
+    }
     if (update.kind !== "message") continue;
     feed?.close();
     feed = undefined;
@@ -50,8 +72,10 @@ async function listen() {
 
 find("form").addEventListener("submit", (event) => {
   event.preventDefault();
-  send({ ask: find<HTMLInputElement>("input").value });
-  find<HTMLFormElement>("form").reset();
+  pending = { text: question.value, before: JSON.stringify(entries) };
+  find<HTMLButtonElement>("#ask").disabled = true;
+  showError("");
+  send({ ask: pending.text });
 });
 find("#stop").addEventListener("click", () => (feed ? chat.stop(answer.text).catch(showError) : send({ stop: answer.text })));
 listen().catch(showError);

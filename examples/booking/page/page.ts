@@ -1,6 +1,6 @@
 // Shows a room and an inbox live, through the typed client.
 
-import { type CallError, Client, type Subscription } from "@shardloom/client";
+import { type CallError, Client, type MethodOptions, type Subscription } from "@shardloom/client";
 
 import type Inbox from "../inboxes/handler.ts";
 import type { Booking, default as Room } from "../rooms/handler.ts";
@@ -16,7 +16,10 @@ const room = () => client.object<Room>("rooms", roomName.value);
 
 /** Reports a call's outcome. Its changes arrive through the subscription. */
 async function report(call: Promise<unknown>, success: string) {
-  byId("notice").textContent = await call.then(() => success, (error: CallError) => error.detail);
+  byId("notice").textContent = "Saving…";
+  const explain = ({ detail, executed }: CallError) =>
+    executed === "unknown" ? `No answer (${detail}). Check the list of bookings before you try again.` : detail;
+  byId("notice").textContent = await call.then(() => success, explain);
 }
 
 let selection = new AbortController();
@@ -25,32 +28,50 @@ let selection = new AbortController();
 function select() {
   selection.abort();
   selection = new AbortController();
-  const options = { signal: selection.signal, onBreak: (error: CallError) => console.warn("reconnecting:", error.detail) };
   for (const id of ["bookings", "reminders"]) byId(id).replaceChildren();
+  byId("bookings-status").textContent = roomName.validity.valid ? "Loading…" : "Enter a room.";
+  byId("reminders-status").textContent = person.validity.valid ? "Loading…" : "Enter your name.";
   // A browser has six HTTP/1.1 connections to a node for all of its tabs, and each subscription takes one.
   if (document.hidden) return;
-  if (roomName.validity.valid) show("bookings", room().bookings.with(options).subscribe(), bookingRow);
+  if (roomName.validity.valid) show("bookings", (options) => room().bookings.with(options).subscribe(), bookingRow);
   if (person.validity.valid) {
-    const reminders = client.object<Inbox>("inboxes", person.value).reminders.with(options).subscribe();
-    show("reminders", reminders, (reminder) => element("li", `${reminder.room}: ${timesOf(reminder)}`));
+    const { reminders } = client.object<Inbox>("inboxes", person.value);
+    show("reminders", (options) => reminders.with(options).subscribe(), (one) => element("li", `${one.room}: ${timesOf(one)}`));
   }
 }
 
 /** Keeps a list up to date. The state and each event hold the whole list. */
-async function show<Item>(id: string, updates: Subscription<Item[], { changed: Item[] }>, row: (item: Item) => Element) {
+async function show<Item>(
+  id: string,
+  subscribe: (options: MethodOptions) => Subscription<Item[], { changed: Item[] }>,
+  row: (item: Item) => Element,
+) {
   const { signal } = selection;
+  const status = byId(`${id}-status`);
+  let hasLoaded = false;
+  const onBreak = () => (status.textContent = "The server is unreachable, so this list may be out of date. Reconnecting…");
+  const onOpen = () => (status.textContent = hasLoaded ? "" : "Loading…");
   try {
-    for await (const { data } of updates) byId(id).replaceChildren(...(data as Item[]).map(row));
+    for await (const { data } of subscribe({ signal, onBreak, onOpen })) {
+      hasLoaded = true;
+      status.textContent = "";
+      byId(id).replaceChildren(...(data as Item[]).map(row));
+    }
   } catch (error) {
-    if (!signal.aborted) byId("notice").textContent = String(error);
+    if (!signal.aborted) status.textContent = String(error);
   }
 }
 
 function bookingRow({ state, ...slot }: Booking) {
   const row = element("li", element("span", `${timesOf(slot)}, ${state} by ${slot.person}`));
   if (slot.person !== person.value) return row;
-  if (state === "held") row.append(button("Confirm", () => report(room().confirm(slot), "Confirmed.")));
-  row.append(button("Cancel", () => report(room().cancel(slot), "Cancelled. The slot is available again.")));
+  // Both buttons keep their places and Cancel asks first, so that a double tap cancels nothing.
+  const confirmButton = button("Confirm", () => report(room().confirm(slot), "Confirmed."));
+  confirmButton.toggleAttribute("disabled", state !== "held");
+  const cancel = () => {
+    if (confirm(`Cancel your booking for ${timesOf(slot)}?`)) report(room().cancel(slot), "Cancelled. The slot is available again.");
+  };
+  row.append(confirmButton, button("Cancel", cancel));
   return row;
 }
 

@@ -29,6 +29,8 @@ export default class Room extends Durable<{ changed: Booking[] }> {
     const bookings = this.bookings();
     if (slot.begins < minute(Date.now())) throw new Invalid("the start time is in the past");
     const other = bookings.find(({ begins, ends }) => begins < slot.ends && slot.begins < ends);
+    // A double click repeats the hold.
+    if (other?.state === "held" && other.person === slot.person && other.begins === slot.begins && other.ends === slot.ends) return other;
     if (other) throw new Conflict(`the room is taken from ${other.begins} to ${other.ends}`);
     if (bookings.length === BOOKINGS_MAX) throw new Conflict(`a room can have at most ${BOOKINGS_MAX} bookings`);
     this.timer(slot.begins, "10m").release(slot);

@@ -3,10 +3,10 @@
 import type { State } from "@shardloom/guest";
 import * as Y from "yjs";
 
+import { DOCUMENT_BYTES_MAX } from "./protocol.ts";
+
 /** Updates in the log before it is compacted. This bounds the load time, and the rows that one call deletes. */
 const UPDATES_MAX = 200;
-/** Size of the encoded document. A client sends its offline edits in one message, which has at most 4 MiB. */
-const DOCUMENT_BYTES_MAX = 3 << 20;
 
 const PREFIX = "update/";
 const keyOf = (index: number) => PREFIX + String(index).padStart(4, "0");

@@ -7,10 +7,9 @@ import * as sync from "y-protocols/sync";
 
 import { StoredDocument } from "./document.ts";
 import { awarenessMessage, MESSAGE_AWARENESS, type Presence, readPresences } from "./presence.ts";
+import { CLOSE_TOO_LARGE, MESSAGE_SAVED } from "./protocol.ts";
 
 const MESSAGE_SYNC = 0;
-/** y-websocket stops reconnecting after a close code from 4400 to 4499. */
-const CLOSE_TOO_LARGE = 4413;
 /** The limit of `socket.data`. */
 const PRESENCE_BYTES_MAX = 2048;
 
@@ -44,6 +43,8 @@ export default class Editor extends Durable {
     const decoder = decoding.createDecoder(data);
     const type = decoding.readVarUint(decoder);
     if (type === MESSAGE_AWARENESS) return this.updatePresence(socket, readPresences(decoder));
+    // A socket's messages run in order, and a result is sent only after all earlier writes have committed.
+    if (type === MESSAGE_SAVED) return data;
     if (type !== MESSAGE_SYNC) return;
     if (decoding.readVarUint(decoder) === sync.messageYjsSyncStep1) {
       return syncMessage((encoder) => sync.readSyncStep1(decoder, encoder, this.document.doc));

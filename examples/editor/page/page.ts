@@ -1,10 +1,14 @@
-// CodeMirror on the unmodified y-websocket client. The page has no Shardloom code.
+// CodeMirror on the unmodified y-websocket client.
 
 import { basicSetup, EditorView } from "codemirror";
+import { EditorState } from "@codemirror/state";
 import { keymap } from "@codemirror/view";
 import { yCollab, yUndoManagerKeymap } from "y-codemirror.next";
 import { WebsocketProvider } from "y-websocket";
 import * as Y from "yjs";
+
+import { DOCUMENT_BYTES_MAX } from "../documents/protocol.ts";
+import { showSaveStatus } from "./save-status.ts";
 
 const params = new URLSearchParams(location.search);
 const servers = (params.get("nodes") ?? location.origin).split(",").map((node) => node.replace(/^http/, "ws"));
@@ -19,10 +23,16 @@ provider.on("connection-close", () => {
   provider.serverUrl = servers[(servers.indexOf(provider.serverUrl) + 1) % servers.length];
 });
 
-const status = document.getElementById("status")!;
-provider.on("status", (event) => (status.textContent = event.status));
-provider.on("sync", (isSynced) => isSynced && (status.textContent = "synced"));
-provider.on("closed", ({ reason }) => (status.textContent = `not saved: ${reason}`));
+showSaveStatus(provider, document.getElementById("status")!);
+
+// Rejects a paste that the object could not store. The text stays in the clipboard.
+const sizeLimit = EditorState.changeFilter.of((change) => {
+  if (!change.docChanged || !change.isUserEvent("input")) return true;
+  // A UTF-16 code unit takes at most three bytes.
+  const fits = change.newDoc.length * 3 <= DOCUMENT_BYTES_MAX || new Blob([change.newDoc.toString()]).size <= DOCUMENT_BYTES_MAX;
+  document.getElementById("error")!.textContent = fits ? "" : `Not inserted: a document can have at most ${DOCUMENT_BYTES_MAX >> 20} MiB.`;
+  return fits;
+});
 
 const hue = doc.clientID % 360;
 provider.awareness.setLocalStateField("user", {
@@ -34,5 +44,5 @@ provider.awareness.setLocalStateField("user", {
 new EditorView({
   parent: document.querySelector("main")!,
   // The first keymap wins, so undo reverts only this user's edits.
-  extensions: [keymap.of(yUndoManagerKeymap), basicSetup, yCollab(text, provider.awareness)],
+  extensions: [keymap.of(yUndoManagerKeymap), basicSetup, sizeLimit, yCollab(text, provider.awareness)],
 }).focus();

@@ -5,6 +5,7 @@ import { after, before, describe, it } from "node:test";
 
 import { skip } from "../../page/browser.js";
 import { Nodes, PATIENT_DEPLOYS, example, until } from "../../page/nodes.js";
+import { Relay } from "../../page/relay.js";
 import { Site } from "../site.js";
 
 /** Not the first node, which takes the commands. */
@@ -39,6 +40,11 @@ class User {
   /** Returns the marks in the editor, without transferring the whole text. */
   marks() {
     return this.page.evaluate(() => document.querySelector(".cm-content").cmTile.root.view.state.doc.toString().match(/<\w+-\d+>/g) ?? []);
+  }
+
+  async paste(text) {
+    await this.page.evaluate((text) => navigator.clipboard.writeText(text), text);
+    await this.page.keyboard.press("Control+V");
   }
 
   /** Types a mark that occurs nowhere else. It is one edit, so concurrent marks cannot interleave. */
@@ -112,11 +118,55 @@ describe("the editor", { skip, timeout: 600_000 }, () => {
 
   it("shares a paste of 1 MiB", async () => {
     assert.ok(Buffer.byteLength(PASTED) > 1 << 20);
-    await ada.page.evaluate((text) => navigator.clipboard.writeText(text), PASTED);
     await ada.page.keyboard.press("Control+End");
-    await ada.page.keyboard.press("Control+V");
+    await ada.paste(PASTED);
     await until("bob sees the paste", async () => (await bob.text()).endsWith(PASTED));
     for (const user of [ada, bob]) await user.page.keyboard.press("Control+Home");
+  });
+
+  /** Opens a document through a relay. */
+  async function enterThroughRelay(t, document) {
+    const relay = await Relay.start(nodes.url(0));
+    t.after(() => relay.close());
+    const user = await User.open("gus", ada.browser, `${relay.origin(site.hostname)}/?document=${document}`);
+    t.after(() => user.page.close());
+    await user.synced();
+    return { relay, user, status: () => user.page.getByRole("status").textContent() };
+  }
+
+  const stored = (document) => nodes.ask("GET", `/v1/call/documents/${document}?method=text`);
+
+  it('says "synced" only when the edits are stored', async (t) => {
+    const { relay, user, status } = await enterThroughRelay(t, "status");
+    relay.stall();
+    await user.mark();
+    assert.equal(await status(), "saving");
+    relay.reset();
+    await user.page.getByText("connecting, with unsaved changes").waitFor();
+    await user.mark();
+    relay.resume();
+    await user.synced();
+    assert.equal(await stored("status"), "<gus-1>\n<gus-2>\n");
+  });
+
+  it("rejects a paste of 5 MB, and keeps syncing", async (t) => {
+    const { user } = await enterThroughRelay(t, "large");
+    await user.paste(PASTED.repeat(5));
+    await user.page.getByText("Not inserted").waitFor();
+    await user.mark();
+    await user.synced();
+    assert.deepEqual([await stored("large"), user.connections], ["<gus-1>\n", 1]);
+  });
+
+  it("keeps the text and stops if concurrent edits exceed the limit", async (t) => {
+    const [late, early] = [await enterThroughRelay(t, "full"), await enterThroughRelay(t, "full")];
+    late.relay.stall();
+    for (const { user } of [late, early]) await user.paste(PASTED.repeat(2));
+    await until("the first paste", async () => (await stored("full")).length > 0);
+    late.relay.resume();
+    await late.user.page.getByText("not saved: the document is too large").waitFor();
+    assert.ok((await late.user.text()).includes(PASTED));
+    assert.equal(late.user.connections, 1);
   });
 
   it("converges after the owner is killed while both type", async () => {

@@ -9,6 +9,7 @@ import { WebSocket } from "ws";
 import { Client, TextAssembler } from "../../../sdk/client-javascript/client.js";
 import { skip, start as startBrowser } from "../../page/browser.js";
 import { PATIENT_DEPLOYS, example, until } from "../../page/nodes.js";
+import { Relay } from "../../page/relay.js";
 import { startModel } from "../mocks/model.js";
 import { TestNode } from "../node.js";
 
@@ -89,6 +90,28 @@ describe("a streamed answer", { timeout: 900_000 }, () => {
     await page.reload();
     await page.getByText("attempt 1 (stopped)").waitFor();
     assert.equal(model.requests.length, 2);
+  });
+
+  it("keeps a question in the input until the chat has it", { skip }, async (test) => {
+    const [browser, relay] = [await startBrowser(), await Relay.start(node.url(""))];
+    test.after(() => browser.close());
+    test.after(() => relay.close());
+    holdAnswer("kept")();
+    const page = await browser.newPage();
+    const [question, ask] = [page.getByLabel("Question"), page.getByRole("button", { name: "Ask" })];
+    await page.goto(`${relay.origin()}/w/assistant/?chat=relayed`);
+    await question.fill("kept");
+    await ask.click({ trial: true });
+    relay.stall();
+    await ask.click();
+    relay.reset();
+    await page.getByRole("alert").getByText("Reconnecting…").waitFor();
+    assert.equal(await question.inputValue(), "kept");
+    relay.resume();
+    await ask.dblclick();
+    await page.locator("li").getByText("attempt 1 done").waitFor();
+    assert.deepEqual(await page.locator("li").allTextContents(), ["kept", "attempt 1 done"]);
+    assert.deepEqual([await question.inputValue(), await page.getByRole("alert").textContent()], ["", ""]);
   });
 
   it("reaches only accepted sockets, and is not stopped by an unauthorized one", async (test) => {
