@@ -217,8 +217,8 @@ fn check_list() -> Result<()> {
     Ok(())
 }
 
-/// Writes a component atomically, unless the file already has the same contents. The guests are written for shard
-/// scope, so this records it, as `shardloom build` would for such a project.
+/// Writes a component atomically, unless the file already has the same contents. The guests are written for
+/// shard scope, so this records it, as `shardloom build` would for such a project.
 fn install(directory: &Path, name: &str, bytes: &[u8]) -> Result<PathBuf> {
     let bytes = [bytes, SHARD_SCOPE_SECTION].concat();
     let path = directory.join(format!("{name}.wasm"));

@@ -76,7 +76,8 @@ fn read_rows(text: &str, delimiter: u8) -> impl Iterator<Item = anyhow::Result<C
     rows.filter(|row| !row.as_ref().is_ok_and(|row| row.cells.iter().all(is_blank)))
 }
 
-/// Returns which cells are quoted, or `None` for a stray quote, with which the parser would merge rows silently.
+/// Returns which cells are quoted, or `None` for a stray quote, with which the parser would merge rows
+/// silently.
 fn find_quoted(mut source: &str, cells: &StringRecord) -> Option<Vec<bool>> {
     let check = |cell: &str| {
         let quoted = source.starts_with('"').then(|| format!("\"{}\"", cell.replace('"', "\"\"")));

@@ -53,8 +53,9 @@ pub(crate) struct DeployOptions {
     pub(crate) stream: bool,
     /// Scope of the state that a call can access.
     ///
-    /// With `object`, each key has its own state. With `shard`, a call sees all of the workload's state on its
-    /// shard. A workload with state keeps its scope. A new one has that of the component's project, or `object`.
+    /// With `object`, each key has its own state. With `shard`, a call sees all of the workload's state on
+    /// its shard. A workload with state keeps its scope. A new one has that of the component's project, or
+    /// `object`.
     #[arg(long, value_name = "shard|object")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) state_scope: Option<StateScope>,
@@ -84,9 +85,9 @@ pub(crate) struct DeployOptions {
     ///
     /// `open` allows any client that can reach a node. `token` requires a cluster token, such as one from
     /// `shardloom token create --role caller`. `local` also allows clients without a token on a node's own
-    /// machine. `named-token` requires an admin's token, or one that names the workload, as `token` does behind a
-    /// gateway. `jwt:ISSUER` requires a JSON Web Token from that issuer. The token's audience must be the
-    /// workload name. Use `jwt:ISSUER#AUDIENCE` for a different audience.
+    /// machine. `named-token` requires an admin's token, or one that names the workload, as `token` does
+    /// behind a gateway. `jwt:ISSUER` requires a JSON Web Token from that issuer. The token's audience must
+    /// be the workload name. Use `jwt:ISSUER#AUDIENCE` for a different audience.
     #[arg(long, value_name = "open|local|token|named-token|jwt:ISSUER")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) callers: Option<AuthMode>,

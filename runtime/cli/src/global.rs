@@ -28,8 +28,8 @@ pub struct Global {
     #[arg(long, global = true, env = "SHARDLOOM_SERVER", value_delimiter = ',', value_name = "URL",
           default_value = SERVER_DEFAULT, help_heading = "Global options")]
     server: Vec<String>,
-    /// Use only nodes of the cluster with this ID, as `shardloom status` shows it. Defaults to the cluster of the
-    /// first URL in `--server`.
+    /// Use only nodes of the cluster with this ID, as `shardloom status` shows it. Defaults to the cluster of
+    /// the first URL in `--server`.
     #[arg(
         long = "cluster-id",
         global = true,

@@ -1,7 +1,8 @@
 //! Keeps a workload's [`AccessRules`] with its state.
 //!
-//! The invariant, from [`LASTING_RULES`]: only a deploy, a promotion or the deletion of the state makes a workload
-//! admit a call that it refused. The node that proposes a deploy copies the rules that the deploy does not state.
+//! The invariant, from [`LASTING_RULES`]: only a deploy, a promotion or the deletion of the state makes a
+//! workload admit a call that it refused. The node that proposes a deploy copies the rules that the deploy
+//! does not state.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -40,8 +41,8 @@ impl ControlState {
         specs.flat_map(|spec| spec.invoked_workloads()).map(str::to_owned).collect()
     }
 
-    /// Behind a gateway, `token` admits only tokens that name the workload. This makes that explicit for each of
-    /// the `previous_targets` that has lost its last gateway.
+    /// Behind a gateway, `token` admits only tokens that name the workload. This makes that explicit for each
+    /// of the `previous_targets` that has lost its last gateway.
     pub(crate) fn keep_named_tokens(&mut self, previous_targets: &BTreeSet<String>) {
         let named = AccessRules { callers: AuthMode::NamedToken, ..AccessRules::default() };
         for name in previous_targets.difference(&self.gateway_targets()) {

@@ -59,8 +59,8 @@ pub struct Restores {
     pub staging: Staging,
 }
 
-/// The records of staged restores. Such a restore fills a new namespace for each of its workloads, and its last
-/// entry switches to them.
+/// The records of staged restores. Such a restore fills a new namespace for each of its workloads, and its
+/// last entry switches to them.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Staging {
     /// Whether the restore in progress is staged.

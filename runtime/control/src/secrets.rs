@@ -85,7 +85,8 @@ impl Secrets {
         self.of.get(workload).cloned().unwrap_or_default()
     }
 
-    /// Returns the secrets of `workload` together with those of `source`. Of two with one name, the newer counts.
+    /// Returns the secrets of `workload` together with those of `source`. Of two with one name, the newer
+    /// counts.
     pub fn with_inherited(&self, workload: &str, source: &str) -> Arc<WorkloadSecrets> {
         let (mut secrets, inherited) = (self.for_workload(workload), self.for_workload(source));
         let combined = Arc::make_mut(&mut secrets);

@@ -346,8 +346,8 @@ impl HandlerInstance {
         self.store.data().has_discarded
     }
 
-    /// Accepts the last call's changes to the instance's memory. With `needs_checkpoint`, the next call starts
-    /// with a copy of the memory, so that it can be [rolled back](Self::roll_back_memory).
+    /// Accepts the last call's changes to the instance's memory. With `needs_checkpoint`, the next call
+    /// starts with a copy of the memory, so that it can be [rolled back](Self::roll_back_memory).
     pub fn commit_memory(&mut self, needs_checkpoint: bool) {
         if let Some(checkpoint) = self.checkpoint() {
             checkpoint.commit(needs_checkpoint);

@@ -5,7 +5,8 @@
 //! 0x0f, 0x0b                                          the shard's `Coverage`
 //! 0x0f, 0x0b, object key, 0x00                        the object's `Head`
 //! 0x0f, 0x0c, object key, 0x00, number (8 bytes)      a `Point`
-//! the same, then as in a staging area                 the `Image` of a row before its first write in the point
+//! the same, then as in a staging area                 the `Image` of a row before its first write in the
+//! point
 //! ```
 //!
 //! The invariant: every change to a value, page or guest timer is logged with or after the row's image under

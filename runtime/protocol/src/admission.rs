@@ -79,8 +79,8 @@ pub enum AuthMode {
     Local,
     /// Holders of a cluster token that may call the workload.
     Token,
-    /// Admins, and holders of a token that names the workload. While a gateway calls a workload, `Token` means
-    /// the same.
+    /// Admins, and holders of a token that names the workload. While a gateway calls a workload, `Token`
+    /// means the same.
     NamedToken,
     /// Any holder of a JSON Web Token from this issuer.
     Jwt {

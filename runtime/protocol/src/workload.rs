@@ -54,8 +54,8 @@ pub struct WorkloadSpec {
     /// key.
     pub read_only: BTreeSet<String>,
     /// The authentication required of callers: `open` (none), `local` (none on a node's own machine), `token`
-    /// (a cluster token), `named-token` (one that names the workload) or `jwt:ISSUER`. For a new workload, the
-    /// default is `local`, and for a new gateway `open`.
+    /// (a cluster token), `named-token` (one that names the workload) or `jwt:ISSUER`. For a new workload,
+    /// the default is `local`, and for a new gateway `open`.
     #[schemars(with = "String")]
     pub callers: AuthMode,
     /// Rate or concurrency limits by key prefix, such as `tenant-a/=100/s`.

@@ -103,8 +103,8 @@ impl Builder {
         self
     }
 
-    /// Sets the cluster's ID, as `shardloom status` shows it. No other cluster then runs a call. By default, the
-    /// client takes the ID from the first reply, and switches if most of its nodes report another one.
+    /// Sets the cluster's ID, as `shardloom status` shows it. No other cluster then runs a call. By default,
+    /// the client takes the ID from the first reply, and switches if most of its nodes report another one.
     #[must_use]
     pub fn cluster(mut self, id: impl Into<String>) -> Builder {
         self.cluster = Some(id.into());

@@ -1,7 +1,8 @@
 //! Chooses the first server to try, and keeps a command in one cluster even if `--server` names several.
 //!
 //! The first server defines the cluster, unless the user gives its ID. If that server is down, the ID comes
-//! from the user's credentials. Without those, the other servers must agree, and must accept the user's token.
+//! from the user's credentials. Without those, the other servers must agree, and must accept the user's
+//! token.
 
 use std::time::Duration;
 

@@ -56,9 +56,9 @@ impl Layout {
     }
 }
 
-/// Returns the component with the exports, or `None` if it is invalid or its program does not have exactly one
-/// ordinary memory. The JavaScript build nests the program next to a small stub, so the program of a component
-/// without a memory is its largest nested component.
+/// Returns the component with the exports, or `None` if it is invalid or its program does not have exactly
+/// one ordinary memory. The JavaScript build nests the program next to a small stub, so the program of a
+/// component without a memory is its largest nested component.
 pub(crate) fn with_exports(component: &[u8]) -> Option<Vec<u8>> {
     let layout = Layout::parse(component)?;
     let types = layout.types.as_ref();

@@ -24,9 +24,9 @@ use shardloom_protocol::credentials::Credentials;
 use shardloom_sharding::ids::NodeId;
 
 pub use self::token_scope::OperationTarget;
-pub(crate) use self::token_scope::is_unnamed;
 use self::token_scope::{check_scope, check_workload_scope};
 pub use self::visibility::{Visibility, path_segments};
+use crate::view::inherited::is_unnamed;
 use crate::view::{View, Workload};
 
 /// The originator of a request.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use shardloom_control::{AccessToken, Labels, TokenLimits, TokenRole};
+use shardloom_control::{AccessToken, Labels, TokenLimits};
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::workload::WorkloadSpec;
 
@@ -52,11 +52,6 @@ pub(super) fn check_workload_scope(
         return Ok(());
     }
     Err(out_of_scope(name, &token.limits, OperationTarget::Workload(workload.to_owned())))
-}
-
-/// Returns whether the token is one that a workload behind a gateway refuses, although it covers that workload.
-pub(crate) fn is_unnamed(token: &AccessToken) -> bool {
-    token.limits.is_cluster_wide() && token.role < TokenRole::Admin
 }
 
 fn out_of_scope(name: &str, limits: &TokenLimits, target: OperationTarget) -> AccessError {

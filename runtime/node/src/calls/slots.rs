@@ -19,11 +19,12 @@ use super::records::load_meter::SampleWindow;
 use super::records::loads::LoadCounter;
 use super::request::RequestIds;
 use super::state_handles::{StateHandle, StateHandles};
+use super::task::flush;
 use super::task::inline::CallerGate;
 use super::task::instances::EVICTION_DIVISOR;
 use super::task::query_lock::ObjectLocks;
 use super::task::queue::{CallReceiver, CallSender, call_queue};
-use super::task::residents::{Activation, PendingObject, flush_call};
+use super::task::residents::{Activation, PendingObject};
 use super::task::{QueuedCall, ShardTask, TaskContext};
 use crate::guests::GuestRuntime;
 use crate::view::{View, Workload};
@@ -258,7 +259,7 @@ impl ShardSlots {
             return None;
         }
         let (permit, id) = (cluster.enter(shard).ok()?, self.ids.begin().id());
-        let (call, outcome) = flush_call::new(permit, id, self.node(), workload.on_shard(shard), key);
+        let (call, outcome) = flush::new_call(permit, id, self.node(), workload.on_shard(shard), key);
         let (name, call) = (TaskName::object(&workload.name, key), QueuedCall { is_interrupt, ..call });
         self.submit(shard, &name, call, TaskStart::Spawned).ok()?;
         Some(outcome)

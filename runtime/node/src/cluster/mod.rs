@@ -130,8 +130,8 @@ impl ClusterClient {
         Some(Arc::new(ShardState::by_names(served_state, &self.view().erasures)))
     }
 
-    /// Like [`ClusterClient::state`], but for the workloads that are being restored in `view`, it has the rows
-    /// that the restore has written.
+    /// Like [`ClusterClient::state`], but for the workloads that are being restored in `view`, it has the
+    /// rows that the restore has written.
     pub fn restored_state(&self, view: &View, shard: ShardId, epoch: Epoch) -> Option<Arc<ShardState>> {
         let erasures = Arc::new(view.restores.switch((*view.erasures).clone()));
         Some(Arc::new(ShardState::by_names(self.handle.states().open(shard, epoch)?, &erasures)))

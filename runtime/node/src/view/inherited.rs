@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use shardloom_control::{ControlState, WorkloadSecrets};
+use shardloom_control::{AccessToken, ControlState, TokenRole, WorkloadSecrets};
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::durable_objects::WORKLOAD_SUFFIX;
 use shardloom_protocol::key_from::KeyFrom;
@@ -17,6 +17,11 @@ impl View {
         };
         Some(AccessRules::new(&workload.spec, self.required_labels.get(name).cloned().unwrap_or_default()))
     }
+}
+
+/// Returns whether a workload behind a gateway refuses the token, although the token covers it.
+pub(crate) fn is_unnamed(token: &AccessToken) -> bool {
+    token.limits.is_cluster_wide() && token.role < TokenRole::Admin
 }
 
 /// Returns the secrets that a workload's guests read. Durable Objects share their Worker's environment.

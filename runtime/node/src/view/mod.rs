@@ -1,7 +1,7 @@
 //! A node's view of its cluster: the applied control state, and the node's own status in it.
 
 pub(crate) mod capture;
-mod inherited;
+pub(crate) mod inherited;
 mod orphaned_states;
 pub mod owned_shards;
 pub mod remedies;

@@ -9,9 +9,9 @@ use shardloom_control::{AccessToken, ControlState, Fences, WorkloadSecrets};
 use shardloom_protocol::admission::AuthMode;
 use shardloom_sharding::ids::NodeId;
 
+use super::inherited::is_unnamed;
 use super::remedies::sanitize;
 use super::{Member, View};
-use crate::access::is_unnamed;
 
 /// The format level of the first release in which not every token may call a workload with `--callers token`.
 const NARROWER_TOKENS: FormatLevel = FormatLevel(12);

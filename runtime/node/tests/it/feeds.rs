@@ -139,7 +139,7 @@ async fn admin_changes_reach_subscribers() {
     subscriber.expect(&["state 0"]).await;
     deploy(&client, "w", json!({ "callers": "token" })).await;
     subscriber.expect(&["end"]).await;
-    deploy(&client, "w", json!({})).await;
+    deploy(&client, "w", json!({ "callers": "open" })).await;
     let mut subscriber = Subscriber::connect(&cluster, 1, &key, "").await;
     assert_eq!(client.admin("DELETE", "/v1/workloads/w", b"").await.status, 200);
     subscriber.expect(&["state 0", "end"]).await;

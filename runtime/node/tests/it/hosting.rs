@@ -63,7 +63,8 @@ async fn dedicated_host_serves_all_paths() {
 async fn forwarding_headers_cannot_be_forged() {
     let cluster = TestCluster::start(2).await;
     let client = cluster.client(0);
-    deploy(&client, "site", "web-faulty", json!({ "http": { "key_from": "path:1" } })).await;
+    deploy(&client, "site", "web-faulty", json!({ "http": { "key_from": "path:1" }, "callers": "open" }))
+        .await;
     let forged_headers = [("x-forwarded-for", "203.0.113.9"), ("forwarded", "for=203.0.113.9")];
     let echo = echo_request(&client, "/w/site/seen", &forged_headers).await;
     for part in ["x-forwarded-for: 127.0.0.1\n", "x-forwarded-proto: http\n", "x-forwarded-prefix: /w/site\n"]
@@ -81,7 +82,7 @@ async fn forwarding_headers_cannot_be_forged() {
         &client,
         "pages",
         "web-faulty",
-        json!({ "http": { "key_from": "path:1" }, "hosts": ["pages.example"] }),
+        json!({ "http": { "key_from": "path:1" }, "hosts": ["pages.example"], "callers": "open" }),
     )
     .await;
     let proxy_headers = [("x-forwarded-host", "pages.example"), ("x-forwarded-proto", "https")];

@@ -304,7 +304,8 @@ async fn http_message_cannot_forge_routing() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     let component = client.upload(&guest("web-faulty")).await;
-    let site = json!({ "component": component, "http": { "key_from": "query:user" } }).to_string();
+    let site = json!({ "component": component, "http": { "key_from": "query:user" }, "callers": "open" })
+        .to_string();
     assert_eq!(client.admin("PUT", "/v1/workloads/site", site.as_bytes()).await.status, 200);
     let forged_headers = [("x-forwarded-for", "192.0.2.7"), ("x-mine", "kept")];
     let send = async |path: &str| {

@@ -92,14 +92,17 @@ async fn scope_is_fixed_while_state_exists() {
     deploy(&client, "w", "scripted", "object").await;
     assert_eq!(run_script(&client, "a", "add sum 5").await, "5");
     let detail = |rejection: Value| rejection["detail"].as_str().unwrap().to_owned();
-    for overrides in [json!({}), json!({ "canary": "50%" })] {
+    for overrides in [json!({ "state_scope": "shard" }), json!({ "state_scope": "shard", "canary": "50%" })] {
         let rejection =
             detail(try_deploy(&client, "w", "scripted", overrides).await.problem(409, "refused", "no"));
         assert!(rejection.contains("scope"), "{rejection}");
     }
     client.admin("DELETE", "/v1/workloads/w", b"").await;
-    let rejection =
-        detail(try_deploy(&client, "w", "scripted", json!({})).await.problem(409, "refused", "no"));
+    let rejection = detail(
+        try_deploy(&client, "w", "scripted", json!({ "state_scope": "shard" }))
+            .await
+            .problem(409, "refused", "no"),
+    );
     assert!(
         rejection.contains("`--state-scope object`") && rejection.contains("Keep the previous setting"),
         "{rejection}"

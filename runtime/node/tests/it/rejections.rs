@@ -73,7 +73,7 @@ async fn challenge_links_to_resource_metadata() {
     let client = cluster.client(0);
     let auth_settings = json!({ "callers": format!("jwt:{ISSUER}#shop"), "hosts": ["mcp.example"] });
     deploy(&client, "site", auth_settings).await;
-    deploy(&client, "open", json!({ "hosts": ["open.example"] })).await;
+    deploy(&client, "open", json!({ "hosts": ["open.example"], "callers": "open" })).await;
     let well_known = "/.well-known/oauth-protected-resource";
 
     let (metadata_url, metadata) =

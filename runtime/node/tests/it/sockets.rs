@@ -175,7 +175,7 @@ async fn expired_token_and_bad_deploy_have_their_own_codes() {
     let client = cluster.client(0);
     let counter = client.upload(&crate::guests::guest("counter")).await;
     for (change, code) in [(json!({ "callers": "token" }), 3000), (json!({ "component": counter }), 1011)] {
-        deploy(&client, "w", json!({})).await;
+        deploy(&client, "w", json!({ "callers": "open" })).await;
         let mut socket = Socket::open(&cluster, &key, None).await.unwrap();
         socket.next().await;
         deploy(&client, "w", change).await;

@@ -193,26 +193,14 @@ async fn canary_lifecycle() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn canary_has_own_caller_policy() {
-    let cluster = TestCluster::start(3).await;
+async fn canary_cannot_change_callers() {
+    let cluster = TestCluster::start(1).await;
     deploy_version(&cluster, "one", None).await;
     let component = cluster.client(0).upload(&guest("faulty")).await;
     let manifest = json!({ "component": component, "canary": "50%", "callers": "token" });
     let reply = cluster.client(0).admin("PUT", "/v1/workloads/w", manifest.to_string().as_bytes()).await;
-    assert_eq!(reply.status, 200, "{}", reply.text());
-    let shards: Vec<u32> =
-        serde_json::from_value(get_workload(&cluster).await["canary"]["shards"].clone()).unwrap();
-    let token = format!("Bearer {}", create_token(&cluster.client(0), "shop", "caller").await);
-    for key in 0..30 {
-        let (client, key) = (cluster.client(key % 3), format!("key-{key}"));
-        let on_canary = shards.contains(&shard_of_str(&key, SHARDS).0);
-        let call_status = client.call("w", &key, "config", b"").await.status;
-        assert_eq!(call_status, if on_canary { 401 } else { 200 }, "{key}");
-        if on_canary {
-            let headers = [("authorization", token.as_str())];
-            assert_eq!(client.call_with("w", &key, "config", &headers, b"").await.status, 200);
-        }
-    }
+    let rejection = rejection_detail(&reply);
+    assert!(rejection.contains("--callers"), "{rejection}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

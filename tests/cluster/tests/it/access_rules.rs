@@ -1,5 +1,5 @@
-//! Applies random deploys, canaries, rollbacks, undeploys, restores and secret changes, through the CLI and the
-//! API. A caller who was refused stays refused until a step asks to admit that caller.
+//! Applies random deploys, canaries, rollbacks, undeploys, restores and secret changes, through the CLI and
+//! the API. A caller who was refused stays refused until a step asks to admit that caller.
 //!
 //! `SHARDLOOM_RUNS=20` runs that many seeds, starting at `SHARDLOOM_SEED`.
 

@@ -64,8 +64,7 @@ fn destructive_commands_warn_scripts() {
         cluster.deploy("posted", "sender", &["--grant=call:w"])?;
         cluster.cli(&["backup", &backup])?;
         for (command, warning) in [
-            (&["restore", &backup, "--workload=w"][..], "add --workload sender"),
-            (&["restore", &backup, "--workload=sender"], "add --workload w"),
+            (&["restore", &backup, "--workload=w"][..], "will be replaced from the backup"),
             (&["to-objects", "w", &conversion], "stays offline"),
             (&["erase", "w", "ada", "--if-exists"], "permanently erases"),
             (&["undeploy", "sender", "--delete-state"], "yet to deliver"),

@@ -1,5 +1,5 @@
-//! An operator restores or converts a workload. The command is killed at a random time and its directory is deleted,
-//! as when a CI job dies. After an abort, every key must have its old row, or every key its new one.
+//! An operator restores or converts a workload. The command is killed at a random time and its directory is
+//! deleted, as when a CI job dies. After an abort, every key must have its old row, or every key its new one.
 
 use std::collections::BTreeSet;
 use std::process::Stdio;
@@ -109,8 +109,8 @@ impl Operator {
         Ok(())
     }
 
-    /// Runs a script for each key, and returns the distinct replies. Aborts any operation that blocks the calls,
-    /// because the killed command's last request can arrive late.
+    /// Runs a script for each key, and returns the distinct replies. Aborts any operation that blocks the
+    /// calls, because the killed command's last request can arrive late.
     fn call_all(&mut self, workload: &str, script: &str) -> Result<BTreeSet<String>> {
         let mut replies = BTreeSet::new();
         for key in KEYS {

@@ -29,9 +29,10 @@ const NOT_DEPLOYED: &str = "nothing was deployed";
 /// All nodes switch to the new version together. When you deploy a project, flags override the values in its
 /// `shardloom.toml`. Lists and tables in that file are extended instead of replaced.
 ///
-/// The workload keeps its access rules (`--callers`, `--key-limit`, `--host-only` and `--require-label`), its scope,
-/// its shard function and `--history` unless you set them. Any other setting that you omit returns to its default.
-/// Differences from the previous version are printed to standard error, or included in the `--json` output.
+/// The workload keeps its access rules (`--callers`, `--key-limit`, `--host-only` and `--require-label`), its
+/// scope, its shard function and `--history` unless you set them. Any other setting that you omit returns to
+/// its default. Differences from the previous version are printed to standard error, or included in the
+/// `--json` output.
 ///
 /// If the project is a gateway, the projects in its `workloads` are deployed first, one at a time. Flags
 /// apply only to the gateway, except `--clear`.

@@ -27,7 +27,8 @@ pub struct Rollback {
     /// Fail unless this is the canary's version or, without a canary, the current version.
     #[arg(long, value_name = "VERSION")]
     expect: Option<u64>,
-    /// Do not ask for confirmation if the earlier version lacks a gateway's hostname or a Durable Object class.
+    /// Do not ask for confirmation if the earlier version lacks a gateway's hostname or a Durable Object
+    /// class.
     #[arg(long, short)]
     yes: bool,
 }

@@ -19,8 +19,8 @@ const ALL_STATE: &str = "all of its state";
 
 /// Remove a workload.
 ///
-/// Later calls to the workload fail. Its state and access rules are kept for the next deploy with the same name,
-/// unless you pass `--delete-state`. Its versions are discarded, so you cannot roll back to them.
+/// Later calls to the workload fail. Its state and access rules are kept for the next deploy with the same
+/// name, unless you pass `--delete-state`. Its versions are discarded, so you cannot roll back to them.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom undeploy word-count

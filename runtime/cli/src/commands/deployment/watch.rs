@@ -286,13 +286,15 @@ mod tests {
     fn retries_transient_failure_without_rebuild() {
         const NO_LEADER: &str =
             r#"{"code": "no-leader", "detail": "nobody leads", "executed": "no", "retryable": true}"#;
+        const CHECKED: (u16, &str) = (200, r#"{"consequences": []}"#);
         const DEPLOYED: &str =
             r#"{"name": "g", "version": 1, "component": "", "config": {}, "confirmed_by": ["a"]}"#;
         let directory = tempfile::tempdir().unwrap();
         let component = directory.path().join("g.wasm");
         fs::write(directory.path().join("shardloom.toml"), "name = \"g\"\nlanguage = \"rust\"\n").unwrap();
         fs::write(&component, "built").unwrap();
-        let (server, requests) = serve(vec![(200, "{}"), (503, NO_LEADER), (200, "{}"), (200, DEPLOYED)]);
+        let (server, requests) =
+            serve(vec![CHECKED, (200, "{}"), (503, NO_LEADER), CHECKED, (200, "{}"), (200, DEPLOYED)]);
         let client = Client::open(&[server], Some("token".into()), None).unwrap();
 
         let mut watch = ProjectWatcher::new(directory.path().to_owned()).unwrap();
@@ -312,7 +314,7 @@ mod tests {
         watch.poll(&client);
         assert_eq!(watch.retry, None);
         watch.poll(&client);
-        assert_eq!(requests.join().unwrap(), ["components", "workloads", "components", "workloads"]);
+        assert_eq!(requests.join().unwrap(), ["workloads", "components", "workloads"].repeat(2));
     }
 
     #[test]

@@ -28,8 +28,8 @@ const RECENT_MAX: usize = 128;
 
 /// Show workload logs from all nodes.
 ///
-/// Logs include the lines that handlers log or print. They also report failed calls, messages and timers. If a
-/// node does not respond, the command prints the lines of the others, and fails.
+/// Logs include the lines that handlers log or print. They also report failed calls, messages and timers. If
+/// a node does not respond, the command prints the lines of the others, and fails.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom logs
@@ -77,7 +77,8 @@ fn line_style(line: &str) -> LineStyle {
 impl Logs {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
-        // One node collects the lines, because the others may have no HTTP address that this machine can reach.
+        // One node collects the lines, because the others may have no HTTP address that this machine can
+        // reach.
         let query = LogQuery {
             workload: self.workload.clone(),
             shard: self.shard,
@@ -141,8 +142,8 @@ impl Logs {
     }
 }
 
-/// Receives the next batch of lines, sorted by time: those that arrive within `window`, or all of them if it is
-/// `None`. Returns `None` when the channel is closed.
+/// Receives the next batch of lines, sorted by time: those that arrive within `window`, or all of them if it
+/// is `None`. Returns `None` when the channel is closed.
 fn next_batch(incoming: &mpsc::Receiver<String>, window: Option<Duration>) -> Option<Vec<String>> {
     let mut batch = vec![incoming.recv().ok()?];
     let end = window.map(|window| Instant::now() + window);

@@ -48,7 +48,8 @@ impl<T: ListItem> Page<T> {
     }
 }
 
-/// Joins pages until they have `limit` items, or all. `fetch` receives the last item so far, and the page size.
+/// Joins pages until they have `limit` items, or all. `fetch` receives the last item so far, and the page
+/// size.
 pub(super) fn collect<T>(
     limit: Option<NonZeroUsize>,
     fetch: impl Fn(Option<&T>, usize) -> Result<Page<T>, ClientError>,

@@ -171,7 +171,8 @@ fn explore(before: &OperationLog, first_index: u64, depth: usize) -> usize {
     tried
 }
 
-/// Only a deletion or the end of a restore takes a workload's rows away, and an abort puts it back in service.
+/// Only a deletion or the end of a restore takes a workload's rows away, and an abort puts it back in
+/// service.
 fn check_rows_survive(before: &ControlState, after: &ControlState, command: &ControlCommand, context: &str) {
     let is_end =
         matches!(command, ControlCommand::Restore(step) if matches!(**step, RestoreChange::End { .. }));

@@ -26,6 +26,7 @@ pub(crate) mod execute;
 mod expiry;
 pub(crate) mod failure_report;
 mod feed_rows;
+pub mod flush;
 pub mod gate;
 mod history;
 pub mod inline;

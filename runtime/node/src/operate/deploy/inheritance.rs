@@ -71,7 +71,8 @@ pub(super) async fn resolve(
 /// Chooses the scope for a deploy that states none. `recorded` is that of the component's project.
 async fn scope(server: &NodeServer, view: &View, name: &str, recorded: Option<StateScope>) -> StateScope {
     let placement = usage::current_placement(view, name).filter(|now| now.key_from != Some(&KeyFrom::None));
-    // The oldest backups hold rows of undeployed workloads without a placement, and all of them have shard scope.
+    // The oldest backups hold rows of undeployed workloads without a placement, and all of them have shard
+    // scope.
     let restored = view.restores.last_for_workload(name).map(|_| StateScope::Shard);
     let (existing, preferred) = match placement {
         Some(placement) => (Some(placement.state_scope), recorded.unwrap_or(placement.state_scope)),

@@ -79,8 +79,8 @@ pub async fn remove(server: &NodeServer, name: &str, deletion_index: u64) -> Res
     }
 }
 
-/// Removes the rows of `name` that the entry `deletion_index` has discarded from the shards that this node serves, for
-/// at most one time slice. After an error, some rows may have been removed.
+/// Removes the rows of `name` that the entry `deletion_index` has discarded from the shards that this node
+/// serves, for at most one time slice. After an error, some rows may have been removed.
 pub async fn remove_local(
     server: &NodeServer,
     name: &str,

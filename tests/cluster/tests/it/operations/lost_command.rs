@@ -30,8 +30,8 @@ enum Interruption {
     AfterRows,
 }
 
-/// Kills the command after `requests` requests, deletes `path`, and aborts what is left. Returns `None` if the
-/// command has exited first.
+/// Kills the command after `requests` requests, deletes `path`, and aborts what is left. Returns `None` if
+/// the command has exited first.
 fn lose_command(
     cluster: &Cluster,
     arguments: &[&str],

@@ -17,8 +17,8 @@ use crate::damaged_components::{ComponentLoss, omit_damaged};
 use crate::shard_work::PART_IDLE_TIMEOUT;
 use crate::{output, progress};
 
-/// Adds the cluster's metadata to a manifest, and saves the components. A component that no node has intact is
-/// omitted, except from `overrides`, whose caller depends on them.
+/// Adds the cluster's metadata to a manifest, and saves the components. A component that no node has intact
+/// is omitted, except from `overrides`, whose caller depends on them.
 pub(super) fn save(
     client: &Client,
     target: &dyn BackupTarget,

@@ -59,8 +59,8 @@ const PAUSED_UNTIL_DEPLOYED: &str =
 ///
 /// `--workload` replaces the state and versions of one workload, and `--key` replaces the state of one
 /// object. The rest of the cluster keeps serving. Writes made to that workload or object since the backup are
-/// lost, so take a new backup first. The workload keeps its old state until the new one is complete, and keeps its
-/// access rules in addition to those in the backup.
+/// lost, so take a new backup first. The workload keeps its old state until the new one is complete, and
+/// keeps its access rules in addition to those in the backup.
 ///
 /// Without a backup, `--at`, `--before-version` or `--point` rewinds the values, database and timers of one
 /// object. The command prints the restore point that undoes the rewind.

@@ -1,5 +1,5 @@
-//! Advice for a conversion that cannot continue. If release 0.2.0 has started it, the cluster may have deleted
-//! the original rows, and only the backup has them.
+//! Advice for a conversion that cannot continue. If release 0.2.0 has started it, the cluster may have
+//! deleted the original rows, and only the backup has them.
 
 use shardloom_api::operations::{AdminOperation, OperationState};
 

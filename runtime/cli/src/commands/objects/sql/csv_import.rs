@@ -32,8 +32,8 @@ pub(super) struct CsvFlags {
     /// Store this column of a CSV file as text, even if it has numbers. Can be repeated.
     #[arg(long, value_name = "NAME")]
     text_column: Vec<String>,
-    /// Read this column of a CSV file as numbers with a decimal point, even if they are quoted or ambiguous. Can
-    /// be repeated.
+    /// Read this column of a CSV file as numbers with a decimal point, even if they are quoted or ambiguous.
+    /// Can be repeated.
     #[arg(long, value_name = "NAME")]
     number_column: Vec<String>,
 }

@@ -1,4 +1,5 @@
-//! Decides whether a column of a CSV file has numbers. It does only if that loses nothing, and is not ambiguous.
+//! Decides whether a column of a CSV file has numbers. It does only if that loses nothing, and is not
+//! ambiguous.
 
 use std::collections::HashMap;
 

@@ -1,4 +1,5 @@
-//! Keeps a spreadsheet from running exported text as a formula. The escape is an apostrophe, and is reversible.
+//! Keeps a spreadsheet from running exported text as a formula. The escape is an apostrophe, and is
+//! reversible.
 
 use std::borrow::Cow;
 

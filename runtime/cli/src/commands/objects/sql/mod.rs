@@ -97,8 +97,8 @@ pub struct Sql {
     /// apostrophe, which `--import` removes.
     #[arg(long, group = "format", conflicts_with = "file")]
     csv: bool,
-    /// Print the result as a script that inserts the rows that TABLE lacks. The script fails if a different row
-    /// has one of their unique keys.
+    /// Print the result as a script that inserts the rows that TABLE lacks. The script fails if a different
+    /// row has one of their unique keys.
     #[arg(long, value_name = "TABLE", group = "format", conflicts_with = "file")]
     inserts: Option<String>,
     #[command(flatten)]
