@@ -307,7 +307,7 @@ test("a call commits nothing if work that it has not awaited fails or would neve
   await logOf("waiting", /the timeout at .*waiting\.ts:\d+ would never run/);
   const log = await logOf("waiting", /the call can never finish/);
   const reported = Array.from(log.matchAll(/unhandled promise rejection: (.*)\n.*waiting\.ts:\d+/g), ([, error]) => error.replace("Error: lost ", ""));
-  assert.deepEqual(reported.sort(), ["after a return", "after then", "directly", "in all", "in an executor"]);
+  assert.deepEqual(reported.sort(), ["Conflict: no such account", "after a return", "after then", "directly", "in all", "in an executor"]);
 });
 
 test("an HTTP component streams both bodies", async () => {

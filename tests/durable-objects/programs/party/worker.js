@@ -40,8 +40,8 @@ export class Hibernating extends Awake {
 
 export class Document extends YServer {
   static options = { hibernate: true };
-  /** Long enough for a test to inject its fault before the save. */
-  static callbackOptions = { debounceWait: 15_000, debounceMaxWait: 15_000 };
+  /** Long enough for a test to inject its fault over ten seconds before the save, so that no flush runs it. */
+  static callbackOptions = { debounceWait: 25_000, debounceMaxWait: 25_000 };
 
   async onLoad() {
     const update = await this.ctx.storage.get("update");
