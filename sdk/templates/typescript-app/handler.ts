@@ -7,6 +7,8 @@ import { HTTPException } from "hono/http-exception";
 import { login } from "./login.ts";
 import { account, type App, requireSession } from "./session.ts";
 
+const ROOM_NAME = /^[a-z0-9-]{1,32}$/;
+
 const app = new Hono<App>();
 
 app.route("/api", login);
@@ -16,9 +18,10 @@ app.use("/api/*", requireSession);
 
 app.get("/api/me", (c) => c.json({ user: c.var.session.user }));
 
-app.get("/api/rooms/:room{[a-z0-9-]{1,32}}", async (c) => {
+app.get("/api/rooms/:room", async (c) => {
   const { user, id } = c.var.session;
   const room = c.req.param("room");
+  if (!ROOM_NAME.test(room)) return c.text("A room's name must have 1 to 32 lowercase letters, digits or hyphens.", 400);
   await account(c, user).enterRoom(id, room);
   return forward(c.req.raw, c.env.ROOMS, room, { subject: user, params: { session: id } });
 });

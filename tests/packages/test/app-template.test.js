@@ -8,6 +8,7 @@ import { after, before, describe, it } from "node:test";
 
 import { skip } from "../../page/browser.js";
 import { PATIENT_DEPLOYS, until } from "../../page/nodes.js";
+import { Relay } from "../../page/relay.js";
 import { TestNode } from "../node.js";
 import { Site } from "../site.js";
 
@@ -21,12 +22,12 @@ describe("the app template", { skip, timeout: 900_000 }, () => {
   const password = randomUUID();
   const errors = [];
 
-  async function open(index, context = undefined) {
+  async function open(index, context = undefined, url = `${site.origin(index)}/rooms/${room}`) {
     const page = await (context ?? (await browser.newContext())).newPage();
     page.sockets = [];
     page.on("pageerror", (error) => errors.push(String(error)));
     page.on("websocket", (socket) => page.sockets.push(socket));
-    await page.goto(`${site.origin(index)}/rooms/${room}`);
+    await page.goto(url);
     return page;
   }
 
@@ -37,12 +38,13 @@ describe("the app template", { skip, timeout: 900_000 }, () => {
   }
 
   async function say(page, text) {
-    await page.getByLabel("Message").fill(text);
-    await page.getByLabel("Message").press("Enter");
+    await page.getByRole("textbox", { name: "Message" }).fill(text);
+    await page.getByRole("textbox", { name: "Message" }).press("Enter");
   }
 
   const sees = (page, text) => page.getByText(text, { exact: true }).waitFor();
-  const lines = (page) => page.getByRole("listitem").allTextContents();
+  const lines = (page) => page.locator("#lines li").allTextContents();
+  const unconfirmed = (page) => page.locator("#outbox li");
   const sessionOf = async (page) => (await page.context().cookies())[0].value;
 
   /** Uses `node:http`, because `fetch` cannot set `host` or `upgrade`. */
@@ -83,6 +85,7 @@ describe("the app template", { skip, timeout: 900_000 }, () => {
     await submit(bob, "Register", "ada");
     await sees(bob, "This name is taken.");
     await submit(bob, "Register", "bob");
+    await sees(bob, `bob in ${room}`);
     await say(ada, "<b>Hello</b>");
     await sees(bob, "ada: <b>Hello</b>");
     await say(bob, "Grüße");
@@ -137,6 +140,111 @@ describe("the app template", { skip, timeout: 900_000 }, () => {
     await sees(ada, "Wrong name or password.");
     await submit(ada, "Log in", "ada");
     await sees(ada, "bob: Grüße");
+  });
+
+  /** Registers a user whose connections pass through a relay, in a room of their own. */
+  async function joinThroughRelay(t, user) {
+    const relay = await Relay.start(node.cluster.url(0));
+    t.after(() => relay.close());
+    const page = await open(0, undefined, `${relay.origin(site.hostname)}/rooms/${user}`);
+    t.after(() => page.close());
+    await submit(page, "Register", user);
+    await sees(page, `${user} in ${user}`);
+    return { relay, page };
+  }
+
+  it("reconnects after its requests with cookies have failed", async (t) => {
+    const { relay, page } = await joinThroughRelay(t, "cy");
+    const rejected = page.waitForResponse((response) => response.status() === 401);
+    relay.reset((request) => /^cookie:/im.test(request));
+    await rejected;
+    await sees(page, "Reconnecting…");
+    relay.resume();
+    await sees(page, "cy in cy");
+    await say(page, "back");
+    await sees(page, "cy: back");
+  });
+
+  it("keeps a message until the room has it, and stores a retry once", async (t) => {
+    const { relay, page } = await joinThroughRelay(t, "di");
+    relay.stall();
+    await say(page, "lost");
+    await sees(page, "lost (sending…)");
+    relay.reset();
+    await sees(page, "Reconnecting…");
+    await say(page, "offline");
+    await page.getByRole("textbox", { name: "Message" }).fill("a draft");
+    relay.resume();
+    await page.reload();
+    await sees(page, "di in di");
+    assert.equal(await page.getByRole("textbox", { name: "Message" }).inputValue(), "a draft");
+    assert.deepEqual(await lines(page), []);
+    for (const text of ["lost", "offline"]) {
+      await unconfirmed(page).filter({ hasText: `${text} (not confirmed)` }).getByRole("button", { name: "Retry" }).click();
+      await sees(page, `di: ${text}`);
+    }
+
+    // The message arrives, but not its confirmation.
+    relay.stall({ requests: false });
+    await say(page, "once");
+    await page.getByRole("button", { name: "Retry" }).click();
+    relay.resume();
+    await say(page, "last");
+    await sees(page, "di: last");
+    assert.deepEqual(await lines(page), ["di: lost", "di: offline", "di: once", "di: last"]);
+    assert.equal(await unconfirmed(page).count(), 0);
+  });
+
+  it("marks a message that the room rejects, rejoins, and clears the error", async (t) => {
+    const { page } = await joinThroughRelay(t, "eve");
+    await page.getByRole("textbox", { name: "Message" }).evaluate((input) => input.removeAttribute("maxlength"));
+    await say(page, "x".repeat(1001));
+    await page.getByText(/^x{1001} \(not confirmed: .*at most 1,000/).waitFor();
+    await until("a new socket", () => page.sockets.length > 1);
+    await sees(page, "eve in eve");
+    assert.equal(await page.getByRole("alert").textContent(), "");
+    await say(page, "short");
+    await sees(page, "eve: short");
+    await page.getByRole("button", { name: "Discard" }).click();
+    assert.equal(await unconfirmed(page).count(), 0);
+  });
+
+  it("states the rule for a room's name", async (t) => {
+    const { relay, page } = await joinThroughRelay(t, "flo");
+    await page.goto(`${relay.origin(site.hostname)}/rooms/General`);
+    await page.getByRole("alert").getByText("1 to 32 lowercase letters, digits or hyphens").waitFor();
+    await sees(page, "Not connected");
+  });
+
+  it("shows the current user on a page that Back restores", async (t) => {
+    const { page } = await joinThroughRelay(t, "gus");
+    await page.getByRole("link", { name: "random" }).click();
+    await sees(page, "gus in random");
+    await page.getByRole("button", { name: "Log out" }).click();
+    await submit(page, "Register", "hal");
+    await sees(page, "hal in random");
+    await page.goBack();
+    await sees(page, "hal in gus");
+    // A cached response of `/api/me` would have named gus, and caused a reload.
+    assert.equal(await page.evaluate(() => performance.getEntriesByType("navigation")[0].type), "back_forward");
+
+    // Chromium does not freeze a page that has a socket, but other browsers do.
+    const reloaded = page.waitForEvent("load");
+    await page.evaluate(() => dispatchEvent(new PageTransitionEvent("pageshow", { persisted: true })));
+    await reloaded;
+  });
+
+  it("shows the current user after a reconnect", async (t) => {
+    const { relay, page } = await joinThroughRelay(t, "ida");
+    relay.reset();
+    await sees(page, "Reconnecting…");
+    const other = await open(0, page.context());
+    await other.getByRole("button", { name: "Log out" }).click();
+    await submit(other, "Register", "jo");
+    await sees(other, `jo in ${room}`);
+    await other.close();
+    relay.resume();
+    await sees(page, "jo in ida");
   });
 
   it("keeps sockets and messages when the room's owner is killed", async () => {

@@ -25,6 +25,8 @@ export default class Room extends Durable {
     const line = { name: socket.data, text };
     this.state.set("lines", [...this.history(), line].slice(-50));
     this.sockets.broadcast({ lines: [line] });
+    // Like the broadcast, this leaves only after the line has been committed.
+    socket.send({ stored: true });
   }
 
   onClose() {

@@ -15,15 +15,27 @@ class TestRoom extends Room {
 
 const room = world.object(TestRoom, "lobby");
 const join = (user: string, session: string) => room.$connect({ caller: `gateway:site/${user}`, params: { session } });
+const post = (id: string, text: string) => JSON.stringify({ id, text });
 
 beforeEach(() => world.reset());
 
 test("a newcomer gets the history, and then every new line", async () => {
   const ada = await join("ada", "phone");
-  await ada.send("Hello");
+  await ada.send(post("1", "Hello"));
   const bob = await join("bob", "laptop");
-  await bob.send("Hi");
-  assert.deepEqual(bob.receivedJson(), [[{ user: "ada", text: "Hello" }], [{ user: "bob", text: "Hi" }]]);
+  await bob.send(post("2", "Hi"));
+  assert.deepEqual(bob.receivedJson(), [
+    { welcome: "bob", lines: [{ id: "1", user: "ada", text: "Hello" }] },
+    { lines: [{ id: "2", user: "bob", text: "Hi" }] },
+  ]);
+});
+
+test("a retried message is stored once", async () => {
+  const ada = await join("ada", "phone");
+  await ada.send(post("1", "Hello"));
+  await ada.send(post("1", "Hello"));
+  assert.deepEqual(ada.receivedJson().at(-1), { stored: "1" });
+  assert.equal((await room.history()).length, 1);
 });
 
 test("an anonymous socket is rejected", async () => {

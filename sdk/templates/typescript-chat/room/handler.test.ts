@@ -19,6 +19,7 @@ test("a newcomer gets the history, and then every new line", async () => {
     { lines: [{ name: "Ada", text: "Hello" }] },
     { online: 2 },
     { lines: [{ name: "Bob", text: "Hi" }] },
+    { stored: true },
     { online: 1 },
   ]);
 });
