@@ -85,8 +85,8 @@ for (const via of ["timer", "message"]) {
 test("a client's message is authorized, and cannot reach an internal method", async () => {
   const send = (method, body) => fetch(node.url(`/v1/send/probe/sent?method=${method}`), { method: "POST", body });
   assert.equal((await send("note", '["client", "x"]')).status, 403);
-  const reply = await fetch(node.url(`${(await send("forbidden", "")).headers.get("location")}?wait_ms=20000`));
-  assert.match(await reply.text(), /not authorized to call .* the message was dropped/);
+  const reply = await send("forbidden", "");
+  assert.deepEqual([reply.status, (await reply.json()).reason], [422, "denied"]);
 });
 
 test("a GET cannot run a method that may await", async () => {
