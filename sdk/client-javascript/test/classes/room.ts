@@ -7,13 +7,10 @@ export interface Line {
   text: string;
 }
 
-class Receipt {
-  total = 5;
+interface Receipt {
+  total: number;
   note: string | undefined;
-  price = { toJSON: () => "5 EUR" };
-  format() {
-    return `${this.total}`;
-  }
+  price: string;
 }
 
 export default class Room extends Durable<{ said: Line; typing: string }> {
@@ -34,8 +31,8 @@ export default class Room extends Durable<{ said: Line; typing: string }> {
     return this.say(text);
   }
 
-  @call receipt() {
-    return new Receipt();
+  @call receipt(): Receipt {
+    return { total: 5, note: undefined, price: "5 EUR" };
   }
 
   @call clear() {
