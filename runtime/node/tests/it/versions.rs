@@ -7,7 +7,6 @@ use shardloom_control::ControlCommand;
 use shardloom_control::operations::DeployWorkload;
 use shardloom_sharding::key::shard_of_str;
 
-use crate::access::create_token;
 use crate::client::{Reply, key_owned_by};
 use crate::guests::guest;
 use crate::test_cluster::{SHARDS, TestCluster};
