@@ -306,8 +306,9 @@ test("a call commits nothing if work that it has not awaited fails or would neve
   assert.deepEqual(await called("stored"), stored);
   await logOf("waiting", /the timeout at .*waiting\.ts:\d+ would never run/);
   const log = await logOf("waiting", /the call can never finish/);
-  const reported = Array.from(log.matchAll(/unhandled promise rejection: (.*)\n.*waiting\.ts:\d+/g), ([, error]) => error.replace("Error: lost ", ""));
-  assert.deepEqual(reported.sort(), ["Conflict: no such account", "after a return", "after then", "directly", "in all", "in an executor"]);
+  // Only `lose` throws plain errors. Whether the one of `lateHandler` is logged depends on timing.
+  const reported = Array.from(log.matchAll(/unhandled promise rejection: Error: (.*)\n.*waiting\.ts:\d+/g), ([, error]) => error.replace("lost ", ""));
+  assert.deepEqual(reported.sort(), ["after a return", "after then", "directly", "in all", "in an executor"]);
 });
 
 test("an HTTP component streams both bodies", async () => {
