@@ -101,6 +101,9 @@ describe("the agent example", { timeout: 900_000 }, () => {
     assert.deepEqual(await agent.draft(), { text: DRAFT, completions: 1 });
     await cluster.command("rollback", "agent");
     assert.equal(await agent.signal("approved", true), true);
+    // The earlier version does not reach the stored step.
+    assert.match(await until("the stall", async () => (await agent.status()).stall?.message), /audit/);
+    await cluster.command("workflow", "resume", "agent", "offer", "--skip-unreached");
 
     const { wakeAt } = await reached(agent, "undo window");
     const restart = await killOwner("offer");
