@@ -101,7 +101,8 @@ fn workload_restore_delivers_messages_once() {
         // Restore into another cluster, whose senders number their messages from the start.
         with_cluster(options(1), |other| {
             deploy_both(other)?;
-            let output = other.cli(&["restore", &monday, "--workload", "carts"])?;
+            check_cli_fails(other, &["restore", &monday, "--workload", "carts"], "add --workload shop")?;
+            let output = other.cli(&["restore", &monday, "--workload", "carts", "--yes"])?;
             ensure!(output.contains("shardloom secrets set carts mail-password"), "{output}");
             other.cli(&["secrets", "remove", "carts", "mail-password"])?;
             other.cli(&["resume", "carts"])?;

@@ -204,20 +204,17 @@ fn built_file_keeps_the_scope_of_its_project() {
     }
     with_cluster(ClusterOptions::new(1), |cluster| {
         run_ok(cluster, &["new", "cart", "--lang", "c", "--http"])?;
-        edit(cluster, "cart/shardloom.toml", "\"object\"", "\"shard\"")?;
-        run_ok(cluster, &["build", "cart"])?;
-        // Outside its project, only the file can tell the scope.
-        let copy = cluster.directory().join("copy.wasm");
-        fs::copy(cluster.directory().join("cart/cart.wasm"), &copy)?;
-        cluster.deploy_file(&copy, "copy", &[])?;
-        let workload = cluster.admin(0, "GET", "/v1/workloads/copy").send()?.ensure_ok()?.text();
-        ensure!(!workload.contains(r#""state_scope":"object""#), "{workload}");
-        edit(cluster, "cart/shardloom.toml", "\"shard\"", "\"object\"")?;
-        run_ok(cluster, &["build", "cart"])?;
-        fs::copy(cluster.directory().join("cart/cart.wasm"), &copy)?;
-        cluster.deploy_file(&copy, "copy", &[])?;
-        let workload = cluster.admin(0, "GET", "/v1/workloads/copy").send()?.ensure_ok()?.text();
-        ensure!(workload.contains(r#""state_scope":"object""#), "{workload}");
+        for (before, scope) in [("\"object\"", "\"shard\""), ("\"shard\"", "\"object\"")] {
+            edit(cluster, "cart/shardloom.toml", before, scope)?;
+            run_ok(cluster, &["build", "cart"])?;
+            // Outside its project, only the file can tell the scope.
+            let copy = cluster.directory().join("copy.wasm");
+            fs::copy(cluster.directory().join("cart/cart.wasm"), &copy)?;
+            cluster.deploy_file(&copy, "copy", &["--key-from", "path:1"])?;
+            let workload = cluster.admin(0, "GET", "/v1/workloads/copy").send()?.ensure_ok()?.text();
+            let has_objects = workload.contains(r#""state_scope":"object""#);
+            ensure!(has_objects == (scope == "\"object\""), "{workload}");
+        }
         Ok(())
     });
 }

@@ -68,7 +68,10 @@ impl CallContext<'_> {
             (Err(ShardWriteError::NotServed), _) => without_writes(CallOutcome::NotRun, gate_position),
             (Err(ShardWriteError::Deleted), _) => {
                 let view = self.services.cluster.view();
-                let problem = state_deleted_problem(&view, &workload.name).executed(Executed::RolledBack);
+                // After a restore, the call is retryable unless it could send external requests.
+                let is_retryable = view.is_state_restored(&workload.name) && workload.spec.grants.is_empty();
+                let executed = if is_retryable { Executed::No } else { Executed::RolledBack };
+                let problem = state_deleted_problem(&view, &workload.name).executed(executed);
                 without_writes(CallOutcome::Failed(problem.with_epoch(epoch)), gate_position)
             }
             (Err(ShardWriteError::DiskFull { full_for }), _) if self.is_moving(full_for) => {
