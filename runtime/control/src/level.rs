@@ -51,12 +51,13 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
         timeout_ms,
         hosts,
         host_only,
+        stated_host_only,
         origins,
         resident,
         interrupting,
         history_seconds,
     } = spec;
-    if matches!(callers, AuthMode::Local | AuthMode::NamedToken) {
+    if matches!(callers, AuthMode::Local | AuthMode::NamedToken) || stated_host_only.is_some() {
         return LASTING_RULES;
     }
     if history_seconds.is_some() || limits.object_bytes.is_some() || limits.history_bytes.is_some() {

@@ -13,6 +13,7 @@ use crate::workload::WorkloadSpec;
 pub struct AccessRules {
     pub callers: AuthMode,
     pub key_limits: Vec<KeyLimit>,
+    /// Excludes the methods that only the component makes internal.
     pub host_only: BTreeSet<String>,
     pub require_labels: BTreeMap<String, String>,
     /// The Durable Object classes that may have objects.
@@ -24,7 +25,7 @@ impl AccessRules {
         AccessRules {
             callers: spec.callers.clone(),
             key_limits: spec.key_limits.clone(),
-            host_only: spec.host_only.clone(),
+            host_only: spec.stated_host_only.as_ref().unwrap_or(&spec.host_only).clone(),
             require_labels,
             classes: spec.object_classes().map(str::to_owned).collect(),
         }
@@ -52,7 +53,11 @@ impl AccessRules {
     pub fn restrict(&self, spec: &mut WorkloadSpec) {
         let mut rules = AccessRules::new(spec, BTreeMap::new());
         rules.keep(self);
-        (spec.callers, spec.host_only) = (rules.callers, rules.host_only);
+        spec.callers = rules.callers;
+        spec.host_only.extend(rules.host_only.iter().cloned());
+        if let Some(stated) = &mut spec.stated_host_only {
+            *stated = rules.host_only;
+        }
         if !spec.is_gateway() {
             spec.key_limits = rules.key_limits;
         }

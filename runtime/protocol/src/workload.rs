@@ -70,6 +70,10 @@ pub struct WorkloadSpec {
     /// Methods or HTTP paths that clients cannot call. Timers and messages from workloads can still call
     /// them.
     pub host_only: BTreeSet<String>,
+    /// The part of `host_only` that is an access rule, if the component declares internal methods too.
+    /// Versions from below level 12 lack it.
+    #[serde(skip)]
+    pub stated_host_only: Option<BTreeSet<String>>,
     /// Allowed CORS origins for responses that nodes send on the workload's behalf, such as
     /// `https://shop.example`.
     #[schemars(with = "Vec<String>")]
@@ -112,6 +116,8 @@ impl WorkloadSpec {
             timeout_ms,
             hosts,
             host_only,
+            // It is not a flag, so `written_spec` encodes it.
+            stated_host_only: _,
             origins,
             resident,
             interrupting,
@@ -148,6 +154,10 @@ impl WorkloadSpec {
             ("subscribers", count) => self.limits.subscribers = Some(count.parse()?),
             ("host", host) => drop(self.hosts.insert(host.parse()?)),
             ("host-only", target) => drop(self.host_only.insert(target.to_owned())),
+            ("stated-host-only", target) => {
+                let targets = self.stated_host_only.get_or_insert_default();
+                targets.extend(Some(target.to_owned()).filter(|target| !target.is_empty()));
+            }
             ("origin", origin) => drop(self.origins.insert(origin.parse()?)),
             ("history", seconds) => self.history_seconds = Some(seconds.trim_end_matches('s').parse()?),
             ("object-bytes", bytes) => self.limits.object_bytes = Some(bytes.parse()?),

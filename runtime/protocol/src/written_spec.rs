@@ -35,7 +35,11 @@ pub(crate) fn serialize<S: Serializer>(spec: &WorkloadSpec, serializer: S) -> Re
     let later_limits =
         later_limits.into_iter().filter_map(|(name, value)| Some(format!("{name}:{}", value?)));
     let grants = grants.iter().map(Grant::to_string).chain(settings.iter().map(DeploySetting::encode));
-    let grants = grants.chain(later_limits).collect();
+    // An entry without a target distinguishes the empty set from none.
+    let stated =
+        spec.stated_host_only.iter().flat_map(|set| [""].into_iter().chain(set.iter().map(String::as_str)));
+    let stated = stated.map(|target| format!("stated-host-only:{target}"));
+    let grants = grants.chain(later_limits).chain(stated).collect();
     let limits = WorkloadLimits {
         event_bytes: None,
         subscribers: None,
@@ -140,6 +144,8 @@ mod tests {
             "interrupting:cancel",
             "event-bytes:1000",
             "subscribers:20",
+            "stated-host-only:",
+            "stated-host-only:/a:b",
         ];
         let mut spec = WorkloadSpec::default();
         entries.iter().rev().for_each(|entry| spec.apply_entry(entry).unwrap());

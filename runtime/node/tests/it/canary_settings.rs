@@ -52,8 +52,8 @@ fn inherited(base: &Value, field: &str, default: Value, other: Value) -> Setting
 
 /// Lists one case per field. Fails to compile if the struct has a field that is not listed.
 macro_rules! cases {
-    ($struct:ident { $($field:ident: $case:expr,)* } $(except $nested:ident)?) => {{
-        let _ = |$struct { $($field: _,)* $($nested: _)? }: $struct| ();
+    ($struct:ident { $($field:ident: $case:expr,)* } $(except $($nested:ident),+)?) => {{
+        let _ = |$struct { $($field: _,)* $($($nested: _),+)? }: $struct| ();
         vec![$((stringify!($field), $case)),*]
     }};
 }
@@ -116,7 +116,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
             with: web.clone(),
             effect: Visible(get("/w/NAME/seen", &handshake), "origin is not allowed"),
         },
-    } except http);
+    } except http, stated_host_only);
     cases.extend(cases!(HttpSpec {
         key_from: case(&web, &http("key_from", "query:other"), Rejected),
         reuse: case(&web, &http("reuse", "always"), Visible(get("/w/NAME/count", &[]), "body=2")),

@@ -1,4 +1,4 @@
-//! The callers and the scope of a workload whose deploy does not state them.
+//! The access rules and the scope of a workload whose deploy does not state them.
 
 use serde_json::{Value, json};
 use shardloom::config::HttpConfig;
@@ -7,6 +7,7 @@ use shardloom_protocol::workload::StateScope;
 
 use crate::client::Client;
 use crate::guests::guest;
+use crate::room::deploy_declaring;
 use crate::test_cluster::TestCluster;
 
 async fn deploy(client: &Client, name: &str, manifest: Value) {
@@ -70,4 +71,27 @@ async fn scope_follows_the_state_and_then_the_build() {
     assert_eq!(client.admin("DELETE", "/v1/workloads/w", b"").await.status, 200);
     assert_eq!(scope_after("w", json!({ "component": plain })).await, Shard);
     assert_eq!(client.send("POST", "/v1/call/w/ada?method=get", &[], b"").await.text(), "5");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn stated_internal_methods_last_and_declared_ones_do_not() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    let internal = || Vec::from_iter(cluster.view(0).workloads["w"].spec.host_only.clone());
+    let deploy = async |declared: &[&str], manifest| {
+        let reply = deploy_declaring(&client, &json!({ "host_only": declared }), manifest).await;
+        assert_eq!(reply.status, 200, "{}", reply.text());
+        internal()
+    };
+    assert_eq!(deploy(&[], json!({ "host_only": ["wipe"] })).await, ["wipe"]);
+    assert_eq!(deploy(&["tick", "wipe"], json!({})).await, ["tick", "wipe"]);
+    assert_eq!(deploy(&[], json!({})).await, ["wipe"]);
+
+    deploy(&["tick", "wipe"], json!({})).await;
+    assert_eq!(client.admin("POST", "/v1/workloads/w/rollback", b"{}").await.status, 200);
+    assert_eq!(internal(), ["wipe"]);
+
+    deploy(&["tick", "wipe"], json!({})).await;
+    assert_eq!(client.admin("DELETE", "/v1/workloads/w", b"").await.status, 200);
+    assert_eq!(deploy(&[], json!({})).await, ["wipe"]);
 }

@@ -10,7 +10,7 @@ use crate::guests::guest;
 use crate::test_cluster::{SHARDS, TestCluster, long_timeouts};
 
 /// Deploys `room` through the HTTP API, with `declared` in its custom section.
-async fn deploy_declaring(client: &Client, declared: &Value, mut manifest: Value) -> Reply {
+pub(crate) async fn deploy_declaring(client: &Client, declared: &Value, mut manifest: Value) -> Reply {
     let (name, mut component) = ("shardloom-settings", guest("room"));
     let contents = [&[name.len() as u8], name.as_bytes(), declared.to_string().as_bytes()].concat();
     // The section ID, then the size as two bytes of LEB128.

@@ -400,11 +400,16 @@ fn backup_includes_full_cluster_configuration() {
             // The state alone can still be restored.
             let restore_output = unlabelled.cli(&["restore", &backup, "--no-deploy"])?;
             ensure!(restore_output.contains("shardloom resume"), "{restore_output}");
-            unlabelled.deploy("counter", "counter", &[])?;
+            ensure!(unlabelled.deploy("counter", "counter", &[]).is_err(), "the state has lost its label");
+            unlabelled.deploy("counter", "counter", &["--clear", "require-label"])?;
             check_counts(unlabelled, "counter", "2")
         });
         with_cluster(labelled_options(), |other| {
-            other.cli(&["restore", &backup])?;
+            let output = other.cli(&["restore", &backup])?;
+            ensure!(
+                output.contains("not deployed: left;") && output.contains("paused for counter;"),
+                "{output}"
+            );
             let after = configuration(other)?;
             ensure!(after == before, "got {after:#?}, expected {before:#?}");
             let second_backup = back_up(other, "again")?;

@@ -115,7 +115,7 @@ fn only_the_sender_reads_the_reply_to_a_message() {
             "--name",
             "w",
         ])?;
-        ensure!(String::from_utf8(output.stderr)?.contains("warning: the deploy removes --callers"));
+        ensure!(String::from_utf8(output.stderr)?.contains("keeps its access rules: --callers"));
         Ok(())
     });
 }

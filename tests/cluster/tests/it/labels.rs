@@ -96,8 +96,8 @@ fn required_label_restricts_owners() {
         // A node declares its labels at each start.
         cluster.node_mut(2).start(&["--label", "disk=nvme"].map(str::to_owned))?;
         wait_for_owners(cluster, &[with_label])?;
-        // After a deploy without required labels, every node can own shards again.
-        cluster.deploy("counter", "counter", &[])?;
+        // Without required labels, every node can own shards again.
+        cluster.deploy("counter", "counter", &["--clear", "require-label"])?;
         wait_for_owners(cluster, &ids.iter().map(String::as_str).collect::<Vec<_>>())
     });
 }

@@ -106,11 +106,11 @@ fn object_state_survives_crash_and_restore() {
             other.cli(&["undeploy", "carts", "--delete-state"])?;
             other.cli(&["restore", &backups[1]])?;
             let deploy_error = other
-                .deploy("scripted", "carts", &[])
+                .deploy("scripted", "carts", &["--state-scope", "shard"])
                 .err()
-                .context("a deploy without the state scope succeeded")?;
+                .context("a deploy with another state scope succeeded")?;
             ensure!(format!("{deploy_error:#}").contains("--state-scope object"), "{deploy_error:#}");
-            other.deploy("scripted", "carts", &["--state-scope", "object"])?;
+            other.deploy("scripted", "carts", &[])?;
             check_objects(other)
         });
         Ok(())

@@ -53,6 +53,8 @@ fn settings(spec: &WorkloadSpec, labels: &Labels) -> BTreeMap<String, SettingVal
     if let Some(function) = shard_function {
         insert("shard-function".into(), function.to_string());
     }
+    // The list of settings omits this value, but it is not what a deploy without the flag gets.
+    insert("callers".into(), spec.callers.to_string());
     for setting in spec.settings() {
         match setting.flag {
             flag if setting.may_repeat => insert(format!("{flag} {}", setting.value), "yes".into()),

@@ -64,6 +64,9 @@ pub(super) async fn resolve(
             )
         }));
     }
+    if view.format_level >= LASTING_RULES && !declared.host_only().is_empty() {
+        spec.stated_host_only = Some(spec.host_only.clone());
+    }
     declared.apply(&mut spec);
     Ok(ResolvedDeploy { spec, labels, notes })
 }
@@ -83,10 +86,12 @@ async fn scope(server: &NodeServer, view: &View, name: &str, recorded: Option<St
     if usage.with_state.is_empty() && usage.unknown.is_empty() { preferred } else { existing }
 }
 
-/// Returns the workload's rules, except the internal methods that its current code declares.
+/// Returns the workload's rules. A version from below level 12 does not record which internal methods a
+/// deploy has stated, so they are taken to be those that its code does not declare.
 async fn stated_rules(server: &NodeServer, view: &View, name: &str) -> Option<AccessRules> {
     let mut rules = view.access_rules(name)?;
     if let Some(current) = view.workloads.get(name).filter(|_| !rules.host_only.is_empty())
+        && current.spec.stated_host_only.is_none()
         && let Ok(component) = server.guests.bytes(&current.spec.component).await
         && let Ok(declared) = DeclaredSettings::from_component(&component)
     {

@@ -118,7 +118,7 @@ fn any_change_of_kind_can_be_rolled_back_without_state() {
                 )?;
             }
             for version in [2, 1] {
-                cluster.cli(&["rollback", &name])?;
+                cluster.cli(&["rollback", &name, "--yes"])?;
                 assert!(versions(cluster)?.contains(&format!("{name} {version}")));
             }
         }
@@ -156,7 +156,6 @@ fn commands_for_one_workload_name_the_others() {
         ] {
             assert_fails(cluster.cli(command), "the workloads that it calls: live");
         }
-        assert_fails(cluster.deploy("live", "live", &["--state-scope=object"]), "bypass the gateway site");
         for text in ["permanently deleted", "pass --yes"] {
             assert_fails(cluster.cli(&["undeploy", "live", "--delete-state"]), text);
         }
@@ -187,7 +186,7 @@ fn commands_for_one_workload_name_the_others() {
             ),
             (&["secrets", "set", "stie", "a", "--file", &secret], "stie is not deployed"),
             (&["restore", &backup, "--workload=site", "--yes"], "objects of live, add --workload live"),
-            (&["undeploy", "live"], "live is in use by site"),
+            (&["undeploy", "live", "--yes"], "live is in use by site"),
             (&["undeploy", "site"], "discards all versions"),
             (&["undeploy", "site", "--delete-state"], "Its secrets (a) are deleted"),
         ] {
