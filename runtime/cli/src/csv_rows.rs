@@ -6,6 +6,8 @@ use csv::{ReaderBuilder, StringRecord};
 pub(crate) const DELIMITERS: [u8; 4] = *b",;\t|";
 /// The number of rows from which a file's layout is detected.
 pub(crate) const SAMPLE_ROWS: usize = 100;
+/// DOS tools end a file with this character.
+const END_OF_FILE: char = '\x1a';
 
 pub(crate) struct CsvRow {
     pub(crate) line: usize,
@@ -14,10 +16,25 @@ pub(crate) struct CsvRow {
     pub(crate) is_quoted: Vec<bool>,
 }
 
+impl CsvRow {
+    pub(crate) fn is_blank(&self) -> bool {
+        self.cells.iter().all(is_blank)
+    }
+
+    /// Returns the number of lines that the row spans.
+    pub(crate) fn line_count(&self) -> usize {
+        1 + self.cells.iter().map(count_line_breaks).sum::<usize>()
+    }
+}
+
 /// Returns the rows that are not blank. Fails if the delimiter is ambiguous.
 pub(crate) fn read(text: &str) -> anyhow::Result<impl Iterator<Item = anyhow::Result<CsvRow>>> {
-    // DOS tools end a file with this character.
-    let text = text.trim_end_matches('\x1a');
+    Ok(read_with_blanks(text)?.filter(|row| !row.as_ref().is_ok_and(CsvRow::is_blank)))
+}
+
+/// Like [`read`], but omits only empty lines.
+pub(crate) fn read_with_blanks(text: &str) -> anyhow::Result<impl Iterator<Item = anyhow::Result<CsvRow>>> {
+    let text = text.trim_end_matches(END_OF_FILE);
     Ok(match *text.as_bytes() {
         [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => read_rows(&text[5..], delimiter),
         _ => read_rows(text, detect_delimiter(text)?),
@@ -62,18 +79,26 @@ fn builder(delimiter: u8) -> ReaderBuilder {
 fn read_rows(text: &str, delimiter: u8) -> impl Iterator<Item = anyhow::Result<CsvRow>> {
     let mut line = 1;
     let mut counted = 0;
-    let rows = builder(delimiter).from_reader(text.as_bytes()).into_records().map(move |cells| {
+    builder(delimiter).from_reader(text.as_bytes()).into_records().map(move |cells| {
         let cells = cells?;
         let offset = cells.position().map_or(0, |position| position.byte() as usize);
         let source = text[offset..].trim_start_matches(['\r', '\n', '\u{feff}']);
         let previous = &text[counted..text.len() - source.len()];
-        line += previous.matches(['\r', '\n']).count() - previous.matches("\r\n").count();
+        line += count_line_breaks(previous);
         counted += previous.len();
         let is_quoted = find_quoted(source, &cells)
             .with_context(|| format!("line {line}: a quote is not closed, or text follows it"))?;
         Ok(CsvRow { line, cells, is_quoted })
-    });
-    rows.filter(|row| !row.as_ref().is_ok_and(|row| row.cells.iter().all(is_blank)))
+    })
+}
+
+pub(crate) fn count_lines(text: &str) -> usize {
+    let text = text.trim_end_matches(END_OF_FILE);
+    count_line_breaks(text) + usize::from(!text.ends_with(['\r', '\n']))
+}
+
+fn count_line_breaks(text: &str) -> usize {
+    text.matches(['\r', '\n']).count() - text.matches("\r\n").count()
 }
 
 /// Returns which cells are quoted, or `None` for a stray quote, with which the parser would merge rows

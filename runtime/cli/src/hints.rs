@@ -1,6 +1,8 @@
-//! Makes the commands that a message suggests reach the same cluster as the command that printed it.
+//! Makes the commands that a message suggests work when pasted: they reach the same cluster as the command
+//! that printed it, and no value in them is read as an option.
 
 use std::borrow::Cow;
+use std::path::Path;
 use std::sync::OnceLock;
 
 use crate::shell::quote;
@@ -38,6 +40,22 @@ pub(crate) fn retarget(message: &str) -> Cow<'_, str> {
     if flags.is_empty() { message.into() } else { insert_flags(message, &flags).into() }
 }
 
+/// Returns the shell words that end a command about one object. No option can follow them.
+pub(crate) fn object(workload: &str, key: &str) -> String {
+    [workload, key].map(quote).join(if key.starts_with('-') { " -- " } else { " " })
+}
+
+/// Returns an option and its value as shell words.
+pub(crate) fn option(name: &str, value: &str) -> String {
+    format!("{name}{}{}", if value.starts_with('-') { '=' } else { ' ' }, quote(value))
+}
+
+/// Returns a path as a shell word.
+pub(crate) fn path(path: &Path) -> String {
+    let text = path.to_string_lossy();
+    quote(&format!("{}{text}", if text.starts_with('-') { "./" } else { "" }))
+}
+
 fn format_flags(is_included: impl Fn(&TargetFlag) -> bool) -> String {
     let format = |TargetFlag { name, value, .. }: &TargetFlag| match value.is_empty() {
         true => format!(" {name}"),
@@ -50,7 +68,8 @@ fn insert_flags(message: &str, flags: &str) -> String {
     let mut parts = message.split(COMMAND_START);
     let mut text = parts.next().unwrap_or_default().to_owned();
     for part in parts {
-        let has_target = part.split('`').next().is_some_and(|command| command.contains("--server"));
+        let words = part.split('`').next().unwrap_or_default().split(' ');
+        let has_target = words.take_while(|word| *word != "--").any(|word| word.starts_with("--server"));
         let is_local = LOCAL_COMMANDS.iter().any(|start| part.starts_with(start));
         text.extend([COMMAND_START.trim_end(), if has_target || is_local { "" } else { flags }, " ", part]);
     }
@@ -60,6 +79,15 @@ fn insert_flags(message: &str, flags: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn values_are_not_read_as_options() {
+        assert_eq!([object("w", "a b"), object("w", "-rf")], ["w 'a b'", "w -- -rf"]);
+        assert_eq!([option("--column", "a"), option("--column", "-a")], ["--column a", "--column=-a"]);
+        assert_eq!(["a", "-a b"].map(|name| path(Path::new(name))), ["a", "'./-a b'"]);
+        let message = format!("`shardloom sql {}`", object("w", "--server"));
+        assert_eq!(insert_flags(&message, " --server=c"), "`shardloom --server=c sql w -- --server`");
+    }
 
     #[test]
     fn flags_reach_only_cluster_commands() {

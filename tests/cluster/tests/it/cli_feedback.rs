@@ -115,6 +115,27 @@ fn waiting_command_explains_why_promptly() {
 }
 
 #[test]
+fn logs_rejects_only_unknown_workloads() {
+    with_cluster(ClusterOptions::new(1), |cluster| {
+        for args in [&["logs", "w"][..], &["logs", "w", "--follow"]] {
+            let output = cluster.cli_output(args)?;
+            let stderr = String::from_utf8_lossy(&output.stderr);
+            ensure!(output.status.code() == Some(1) && stderr.contains("unknown-workload"), "{stderr}");
+        }
+        cluster.deploy("faulty", "w", &[])?;
+        cluster.cli(&["logs", "w"])?;
+        cluster.call(0, "w", "ada", "log-then-trap", b"thrown")?;
+        cluster.wait("the failure's line", READY_TIMEOUT, |cluster| {
+            ensure!(!cluster.cli(&["logs", "w"])?.is_empty());
+            Ok(())
+        })?;
+        cluster.cli(&["undeploy", "w"])?;
+        ensure!(!cluster.cli(&["logs", "w"])?.is_empty());
+        cluster.cli(&["logs", "w", "--containing", "no such text"]).map(drop)
+    });
+}
+
+#[test]
 fn logs_names_unreachable_node() {
     with_cluster(ClusterOptions::new(3), |cluster| {
         cluster.deploy("counter", "counter", &[])?;

@@ -11,8 +11,9 @@ use clap::Args;
 use shardloom_api::calendar::format_utc;
 use shardloom_api::logs::{Failure, LOGS, LogLevel, LogLine, LogNews, LogQuery};
 use shardloom_api::text::escape_line;
+use shardloom_api::{Code, workloads};
 
-use crate::client::SHORT_TIMEOUT;
+use crate::client::{Client, ClientError, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::terminal::{LineStyle, colorize};
 use crate::{node_selector, output};
@@ -38,7 +39,7 @@ const RECENT_MAX: usize = 128;
   shardloom logs words --level warn --containing timeout
   shardloom logs words --tail 20 --json")]
 pub struct Logs {
-    /// Show only lines from this workload.
+    /// Show only lines from this workload. It must be deployed, or still have lines.
     workload: Option<String>,
     /// Minimum level: `trace`, `debug`, `info`, `warn`, `error` or `critical`.
     #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
@@ -74,9 +75,35 @@ fn line_style(line: &str) -> LineStyle {
     }
 }
 
+/// Fails if a workload is not deployed, unless the nodes still have lines from before its undeploy.
+fn check_workload(client: &Client, workload: &str) -> anyhow::Result<()> {
+    // The list is cheaper than the details, which wait for every node.
+    if client.read(&workloads::LIST).is_ok_and(|list| list.value.iter().any(|other| other.name == workload)) {
+        return Ok(());
+    }
+    let query = LogQuery {
+        workload: Some(workload.to_owned()),
+        tail: Some(1),
+        everywhere: true,
+        ..LogQuery::default()
+    };
+    let mut lines = Vec::new();
+    client.download(&LOGS.target("", &query), SHORT_TIMEOUT, &mut lines)?;
+    if lines.trim_ascii().is_empty()
+        && let Err(error) = client.read_resource(&workloads::SHOW, workload)
+        && matches!(&error, ClientError::Rejected { problem, .. } if problem.is(Code::UnknownWorkload))
+    {
+        return Err(error.into());
+    }
+    Ok(())
+}
+
 impl Logs {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
+        if let Some(workload) = &self.workload {
+            check_workload(&client, workload)?;
+        }
         // One node collects the lines, because the others may have no HTTP address that this machine can
         // reach.
         let query = LogQuery {

@@ -10,8 +10,8 @@ use crate::client::LONG_TIMEOUT;
 use crate::commands::data::restore::past::{PastFlags, undo_hint};
 use crate::commands::durable_objects;
 use crate::global::Global;
-use crate::hints::retarget;
-use crate::shell::{next_page_hint, quote};
+use crate::hints::{self, retarget};
+use crate::shell::next_page_hint;
 use crate::table::{Align, Table, truncate};
 
 /// Values in the table are truncated to this many characters.
@@ -134,7 +134,7 @@ impl State {
         }
         if let Some(DatabaseSummary { used_bytes: bytes, .. }) = page.database {
             let pages = bytes / sql_pages::PAGE_BYTES as u64;
-            let command = format!("shardloom sql {} {}", quote(&self.workload), quote(&self.key));
+            let command = format!("shardloom sql {}", hints::object(&self.workload, &self.key));
             let summary = format!("SQL database, {bytes} bytes in {pages} page(s); see `{command}`");
             table.row([sql_pages::BUCKET.to_owned(), String::new(), retarget(&summary).into_owned()]);
         }

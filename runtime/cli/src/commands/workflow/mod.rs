@@ -65,8 +65,7 @@ impl Workflow {
 impl RunArgs {
     /// Returns the workload and key as shell words.
     fn quoted(&self) -> String {
-        let separator = if self.key.starts_with('-') { " -- " } else { " " };
-        [&self.workload, &self.key].map(|word| crate::shell::quote(word)).join(separator)
+        crate::hints::object(&self.workload, &self.key)
     }
 }
 

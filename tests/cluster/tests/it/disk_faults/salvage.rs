@@ -31,8 +31,8 @@ fn salvage(cluster: &Cluster, damage: impl Fn(&Path) -> Result<()>) -> Result<Va
     ensure!(output.status.success() && !text.contains("fence"), "{text}");
     let warnings: Vec<String> = serde_json::from_value(report["warnings"].clone())?;
     ensure!(text.contains("was salvaged") && warnings.iter().all(|warning| text.contains(warning)), "{text}");
-    if text.contains("after you deploy") {
-        ensure!(new.deploy("kv", "kv", &[]).is_err(), "the wrong scope was accepted");
+    if text.contains("not deployed: kv;") {
+        ensure!(new.deploy("kv", "kv", &["--state-scope=shard"]).is_err(), "the wrong scope was accepted");
         new.deploy("kv", "kv", &["--state-scope=object"])?;
     }
     let has = |condition: &str, shard| {

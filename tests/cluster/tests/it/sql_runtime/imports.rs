@@ -115,6 +115,20 @@ fn csv_numbers_are_unambiguous_and_exports_import_unchanged() {
             check_past(cluster, "ada", &[], &format!("SELECT n FROM {table}"), rows)?;
         }
 
+        for (table, values, rows) in [
+            ("one", "('a'), (''), (NULL), ('b')", json!([["a"], [""], ["b"]])),
+            ("two", "('', NULL), (NULL, NULL), ('', '')", json!([["", null], ["", ""]])),
+            ("reals", "(9.5), (31.0 / 3), (1e20), (NULL)", json!([[9.5], [31.0 / 3.0], [1e20]])),
+        ] {
+            let csv =
+                cluster.cli(&["sql", "w", "ada", &format!("SELECT * FROM (VALUES {values})"), "--csv"])?;
+            let path = write_file(cluster, &format!("{table}.csv"), csv)?;
+            let stderr =
+                String::from_utf8(cluster.cli_output(&["sql", "w", "ada", "--import", &path])?.stderr)?;
+            ensure!(stderr.contains("skipped 1 blank row(s)"), "{table}: {stderr}");
+            check_past(cluster, "ada", &[], &format!("SELECT * FROM {table}"), rows)?;
+        }
+
         let select = "SELECT '+4930' AS a, 'a;=1+1' AS b, '12' AS c, '' AS d, -3 AS e, 0.5 AS f";
         let csv = cluster.cli(&["sql", "w", "ada", select, "--csv"])?;
         ensure!(csv.ends_with("\n\"'+4930\",\"a;=1+1\",\"12\",\"\",-3,0.5\n"), "{csv}");

@@ -33,7 +33,6 @@ use self::target::{BackupTarget, FULL_OPTION};
 use super::buckets::{self, ABANDONED_AFTER, RetentionFlags};
 use crate::client::{Client, SHORT_TIMEOUT};
 use crate::global::Global;
-use crate::shell::quote;
 use crate::{bars, operation_client, output, progress};
 
 /// The maximum number of attempts to save all shards, if state is deleted during each one.
@@ -226,7 +225,7 @@ pub(crate) fn resume(
         BackupDir::open(path).is_err(),
         "{display_path} contains a finished backup, so there is nothing to resume. To check it, run `shardloom \
          backups verify {}`. To end the operation, run {}",
-        quote(&path.to_string_lossy()),
+        crate::hints::path(path),
         operation_client::abort_advice(operation)
     );
     ensure!(

@@ -41,9 +41,6 @@ use saved_object::SavedObject;
 use selector::ObjectSelector;
 use steps::VerifiedBackup;
 
-const PAUSED_UNTIL_DEPLOYED: &str =
-    "\ntimers and messages are paused: after you deploy a workload, run `shardloom resume WORKLOAD`";
-
 /// Restore data from a backup, or an object from its history.
 ///
 /// The backup is validated before anything is written, and every restored row is read back and verified. All
@@ -103,7 +100,11 @@ pub struct Restore {
     /// of the workload.
     #[arg(long, value_name = "WORKLOAD=FILE", conflicts_with = "key")]
     shard_function: Vec<FunctionOverride>,
-    /// Do not prompt for confirmation. Outside a terminal, the command prints a warning and proceeds.
+    /// Do not prompt for confirmation.
+    ///
+    /// Outside a terminal, the command prints a warning and proceeds without this option, unless the restore
+    /// could lose messages of other workloads. `--workload` with `--shard-function` also requires it if the
+    /// workload is fenced, but the backup was not taken under that fence.
     #[arg(long, short)]
     yes: bool,
     /// Restore state without deploying workloads.
@@ -325,11 +326,9 @@ impl Restore {
             "paused": follow_up.paused,
             "missing_secrets": follow_up.missing_secrets,
         });
-        global.output().print(&reply, || {
-            let is_undeployed = self.no_deploy && follow_up.paused.len() < names.len();
-            let note = if is_undeployed { PAUSED_UNTIL_DEPLOYED } else { "" };
-            format!("restored {name_list} ({rows} row(s)){note}{}", follow_up.instructions())
-        })
+        global
+            .output()
+            .print(&reply, || format!("restored {name_list} ({rows} row(s)){}", follow_up.instructions()))
     }
 
     /// States what replacing `target` discards, and asks for confirmation.
@@ -406,9 +405,6 @@ impl Restore {
             }
             for follow_up in &config.skipped {
                 text.push_str(&format!("\n{follow_up}"));
-            }
-            if workloads < job.names.len() {
-                text.push_str(PAUSED_UNTIL_DEPLOYED);
             }
             text + &follow_up.instructions()
         })?;

@@ -29,8 +29,8 @@ use crate::{output, progress};
 /// Size of the rows in one request, below a node's body limit.
 const BATCH_BYTES: usize = 768 << 10;
 
-/// Maximum number of paused workloads listed after a restore, so that a long list does not hide other output.
-const PAUSED_LISTED_MAX: usize = 10;
+/// Maximum number of workloads named in one line, so that a long list does not hide other output.
+const LISTED_MAX: usize = 10;
 
 /// Produces the rows to restore to a shard.
 pub(crate) type RowSource<'a> = dyn Fn(u32, &mut RowSink<'_>) -> anyhow::Result<()> + Sync + 'a;
@@ -55,6 +55,10 @@ pub(crate) struct VerifiedBackup {
 pub(crate) struct RestoreFollowUp {
     /// Workloads whose timers and incoming messages are paused.
     pub(crate) paused: Vec<String>,
+    /// Whether workloads outside the restore are paused too, which `resume --all` would resume.
+    has_other_paused: bool,
+    /// Workloads that were restored without a deployed version.
+    undeployed: Vec<String>,
     /// Secrets that each workload had when it was backed up, but lacks in this cluster.
     pub(crate) missing_secrets: BTreeMap<String, Vec<String>>,
 }
@@ -221,9 +225,16 @@ impl VerifiedBackup {
     ) -> RestoreFollowUp {
         let deployed_workloads =
             client.read(&shardloom_api::workloads::LIST).map(|list| list.value).unwrap_or_default();
-        let paused_workloads = deployed_workloads.into_iter().filter(|workload| {
-            workload.paused && !workload.spec.is_gateway() && names.contains_key(&workload.name)
+        let undeployed = names.iter().filter(|(name, saved)| {
+            !matches!(saved, SavedWorkloadState::Deployed(_))
+                && deployed_workloads.iter().all(|workload| workload.name != **name)
         });
+        let undeployed = undeployed.map(|(name, _)| name.clone()).collect();
+        let (paused, other_paused): (Vec<_>, Vec<_>) = deployed_workloads
+            .into_iter()
+            .filter(|workload| workload.paused && !workload.spec.is_gateway())
+            .map(|workload| workload.name)
+            .partition(|name| names.contains_key(name));
         let mut missing_secrets = self.manifest.secrets.clone();
         missing_secrets.retain(|workload, secret_names| {
             let existing_secrets =
@@ -232,7 +243,7 @@ impl VerifiedBackup {
                 .retain(|name| existing_secrets.iter().all(|secret| secret.missing || secret.name != *name));
             names.contains_key(workload) && !secret_names.is_empty()
         });
-        RestoreFollowUp { paused: paused_workloads.map(|workload| workload.name).collect(), missing_secrets }
+        RestoreFollowUp { paused, has_other_paused: !other_paused.is_empty(), undeployed, missing_secrets }
     }
 }
 
@@ -258,18 +269,30 @@ impl RestoreFollowUp {
                 )
             })
         });
-        let paused_notices = self.paused.iter().take(PAUSED_LISTED_MAX).map(|workload| {
+        let resume = match &self.paused[..] {
+            [] => None,
+            [workload] => Some(format!("`shardloom resume {workload}`")),
+            _ if self.has_other_paused => Some("`shardloom resume WORKLOAD` for each".to_owned()),
+            _ => Some("`shardloom resume --all`".to_owned()),
+        };
+        let paused = resume.map(|resume| {
+            format!("\ntimers and message delivery are paused for {}; run {resume}", list_names(&self.paused))
+        });
+        let undeployed = (!self.undeployed.is_empty()).then(|| {
             format!(
-                "\ntimers and message delivery are paused for {workload}; run `shardloom resume {workload}`"
+                "\nnot deployed: {}; after you deploy one, run `shardloom resume WORKLOAD` to start its timers \
+                 and messages",
+                list_names(&self.undeployed)
             )
         });
-        let overflow = (self.paused.len() > PAUSED_LISTED_MAX).then(|| {
-            let overflow = self.paused.len() - PAUSED_LISTED_MAX;
-            format!(
-                "\n{overflow} more workload(s) are paused; run `shardloom resume --all` to resume every workload"
-            )
-        });
-        secrets.chain(paused_notices).chain(overflow).collect()
+        secrets.chain(paused).chain(undeployed).collect()
+    }
+}
+
+fn list_names(names: &[String]) -> String {
+    match names.split_at_checked(LISTED_MAX) {
+        Some((listed, others @ [_, ..])) => format!("{} and {} more", listed.join(", "), others.len()),
+        _ => names.join(", "),
     }
 }
 
@@ -332,4 +355,25 @@ pub(crate) fn end_restore(
     }
     let end = || Ok(client.request(&restore::END, "", &Which { restore }, &(), LONG_TIMEOUT)?);
     with_retry("finishing the restore", end).map(drop)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_hint_resumes_only_the_restored_workloads() {
+        for (count, has_other_paused, expected) in [
+            (1, false, "for w0; run `shardloom resume w0`"),
+            (2, false, "for w0, w1; run `shardloom resume --all`"),
+            (12, false, "w9 and 2 more; run `shardloom resume --all`"),
+            (2, true, "for w0, w1; run `shardloom resume WORKLOAD` for each"),
+        ] {
+            let paused = (0..count).map(|number| format!("w{number}")).collect();
+            let (undeployed, missing_secrets) = Default::default();
+            let text =
+                RestoreFollowUp { paused, has_other_paused, undeployed, missing_secrets }.instructions();
+            assert!(text.ends_with(expected) && text.matches('\n').count() == 1, "{text}");
+        }
+    }
 }

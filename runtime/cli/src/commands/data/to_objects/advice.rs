@@ -56,6 +56,6 @@ impl ToObjects {
 
     /// Returns the command that restores the original state from the conversion's backup.
     fn restore_command(&self) -> String {
-        format!("`shardloom restore {} --workload {}`", quote(&self.directory.to_string_lossy()), self.name)
+        format!("`shardloom restore {} --workload {}`", crate::hints::path(&self.directory), self.name)
     }
 }

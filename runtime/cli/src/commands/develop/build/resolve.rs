@@ -43,7 +43,7 @@ pub(crate) fn project_component(
     let display_path = component.display();
     if policy == BuildPolicy::Never {
         if !component.exists() {
-            bail!("{display_path} not found; run `shardloom build {}`", directory.display());
+            bail!("{display_path} not found; run `shardloom build {}`", crate::hints::path(directory));
         }
         return Ok(component);
     }
@@ -64,7 +64,7 @@ pub(crate) fn project_component(
                 "using {display_path} without rebuilding: it was not built here, and {} is newer. If it is out \
                  of date, run `shardloom build {}` and repeat this command",
                 newer.display(),
-                directory.display()
+                crate::hints::path(directory)
             ));
             return Ok(component);
         }

@@ -16,7 +16,6 @@ pub(super) use self::record::{RECORD_FILE, SdkRecord};
 use crate::global::Global;
 use crate::output;
 use crate::project::Project;
-use crate::shell::quote;
 
 /// Maximum number of edited files in an error. A formatter changes hundreds.
 const CONFLICTS_SHOWN_MAX: usize = 20;
@@ -114,7 +113,7 @@ pub(super) fn note_if_outdated(directory: &Path, project: &Project) {
     if UpdatePlan::new(directory, project)
         .is_ok_and(|plan| !plan.updated.is_empty() && !plan.record.is_newer())
     {
-        let directory = quote(&directory.display().to_string());
+        let directory = crate::hints::path(directory);
         output::print_stderr(format!(
             "note: the project's SDK is older than this binary's; run `shardloom sdk update {directory}`"
         ));

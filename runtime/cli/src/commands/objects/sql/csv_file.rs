@@ -8,12 +8,16 @@ use crate::csv_rows::{self, CsvRow, is_blank};
 pub(super) struct CsvFile {
     pub(super) columns: Vec<String>,
     pub(super) rows: Vec<CsvRow>,
+    /// The number of blank rows below the header that have no quoted cell. A spreadsheet's padding looks the
+    /// same as a row of nulls.
+    pub(super) skipped_rows: usize,
 }
 
 impl CsvFile {
     pub(super) fn parse(text: &str) -> anyhow::Result<CsvFile> {
-        let mut rows = csv_rows::read(text)?.map(|row| row.map(without_escapes));
-        let header = rows.next().context("it has no header row")??;
+        let mut rows = csv_rows::read_with_blanks(text)?.map(|row| row.map(without_escapes));
+        let header = rows.find(|row| !row.as_ref().is_ok_and(CsvRow::is_blank));
+        let header = header.context("it has no header row")??;
         let columns = column_names(&header)?;
         let check = |row: anyhow::Result<CsvRow>| {
             let CsvRow { line, mut cells, is_quoted } = row?;
@@ -29,8 +33,14 @@ impl CsvFile {
             ensure!(columns.len() == 1 || !names.eq(&columns), "line {line} repeats the header: remove it");
             Ok(CsvRow { line, cells, is_quoted })
         };
-        let rows = rows.map(check).collect::<anyhow::Result<_>>()?;
-        Ok(CsvFile { columns, rows })
+        let is_padding = |row: &CsvRow| row.is_blank() && !row.is_quoted.contains(&true);
+        let rows = rows.filter(|row| !row.as_ref().is_ok_and(is_padding));
+        let rows: Vec<CsvRow> = rows.map(check).collect::<anyhow::Result<_>>()?;
+        // The parser omits empty lines, which are the nulls of a single column.
+        let used_lines =
+            header.line - 1 + rows.iter().chain([&header]).map(CsvRow::line_count).sum::<usize>();
+        let skipped_rows = csv_rows::count_lines(text).saturating_sub(used_lines);
+        Ok(CsvFile { columns, rows, skipped_rows })
     }
 }
 
@@ -105,6 +115,21 @@ mod tests {
                         assert_eq!(Vec::from_iter(file.rows.iter().map(|row| row.line)), [3, 5]);
                     }
                 }
+            }
+        }
+    }
+
+    #[test]
+    fn every_row_is_read_or_counted() {
+        for (text, rows, skipped_rows) in [
+            ("\"s\"\n\"a\"\n\"\"\n\n\" \"\n\n", 3, 2),
+            ("a,b\n\"\",\n,\n\"\",\"\"\n,\"\"", 3, 1),
+            ("\"\",\"\"\n\n\"a\nb\",c\n1,\"x\n\ny\"\n", 1, 0),
+            ("sep=;\na;b\n1;2\n;\n ; \n\x1a", 1, 2),
+        ] {
+            for ending in ["\n", "\r\n", "\r"] {
+                let file = CsvFile::parse(&text.replace('\n', ending)).unwrap();
+                assert_eq!((file.rows.len(), file.skipped_rows), (rows, skipped_rows), "{text:?} {ending:?}");
             }
         }
     }

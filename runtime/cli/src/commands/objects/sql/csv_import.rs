@@ -5,7 +5,9 @@ use clap::Args;
 use shardloom_host::sql::{SqlValue, Statement, quote_identifier};
 
 use super::csv_file::CsvFile;
-use super::csv_numbers::{self, REAL_DIGITS_MAX, has_leading_zero, is_plain_number, significant_digits};
+use super::csv_numbers::{
+    self, REAL_DIGITS_MAX, has_leading_zero, is_plain_number, is_shortest_real, significant_digits,
+};
 use super::local_copy::LocalCopy;
 
 const READ_COLUMN: &str =
@@ -151,7 +153,7 @@ impl Column<'_> {
             );
             return Ok(text);
         };
-        let is_exported_real = format!("{real:?}") == number;
+        let is_exported_real = is_shortest_real(number) || format!("{real:?}") == number;
         let is_exact = significant_digits(number) <= REAL_DIGITS_MAX
             || real.to_string() == number
             || is_exported_real
@@ -161,6 +163,7 @@ impl Column<'_> {
             "the numeric column {:?} would change {cell:?}: use a TEXT column",
             self.name
         );
-        Ok(text)
+        // SQLite's conversion of text can be off in the last digit.
+        Ok(if is_shortest_real(number) { SqlValue::Real(real) } else { text })
     }
 }

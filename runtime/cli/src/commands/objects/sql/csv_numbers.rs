@@ -6,7 +6,7 @@ use std::collections::HashMap;
 use anyhow::bail;
 
 use super::csv_file::CsvFile;
-use crate::shell::quote;
+use crate::hints;
 
 /// The significant digits that a real number is sure to retain.
 pub(super) const REAL_DIGITS_MAX: usize = 15;
@@ -21,7 +21,8 @@ pub(super) fn infer_type(file: &CsvFile, column: usize) -> anyhow::Result<&'stat
     let cells = || cells(file, column).map(|(_, cell)| cell);
     // Handlers in JavaScript could not read a longer number exactly.
     let is_identifier = |cell: &str| {
-        is_plain_number(cell) && (has_leading_zero(cell) || significant_digits(cell) > REAL_DIGITS_MAX)
+        let is_too_long = significant_digits(cell) > REAL_DIGITS_MAX && !is_shortest_real(cell);
+        is_plain_number(cell) && (has_leading_zero(cell) || is_too_long)
     };
     let is_text = file.rows.iter().all(|row| row.is_quoted[column] || row.cells[column].is_empty())
         || 2 * cells().filter(|cell| resembles_number(cell)).count() <= cells().count()
@@ -35,8 +36,8 @@ pub(super) fn numeric_type(file: &CsvFile, column: usize) -> anyhow::Result<&'st
         let name = &file.columns[column];
         bail!(
             "line {line}: the column {name:?} has numbers, but {cell:?} is not a plain one such as -1234.5. Correct \
-             it, or pass --text-column {}",
-            quote(name)
+             it, or pass {}",
+            hints::option("--text-column", name)
         );
     }
     Ok(if cells(file, column).all(|(_, cell)| cell.parse::<i64>().is_ok()) { "INTEGER" } else { "NUMERIC" })
@@ -49,8 +50,9 @@ pub(super) fn check_unambiguous(file: &CsvFile, column: usize) -> anyhow::Result
         let name = &file.columns[column];
         bail!(
             "line {line}: in the column {name:?}, {reason}. If these are numbers with a decimal point, pass \
-             --number-column {0}. Otherwise correct them, or pass --text-column {0} for a new table",
-            quote(name)
+             {}. Otherwise correct them, or pass {} for a new table",
+            hints::option("--number-column", name),
+            hints::option("--text-column", name)
         )
     };
     if let Some((line, cell)) = with_point().next()
@@ -79,6 +81,13 @@ pub(super) fn is_plain_number(cell: &str) -> bool {
     cell.parse::<f64>().is_ok_and(f64::is_finite)
         && !cell.starts_with('+')
         && cell.split_once(['e', 'E']).is_none_or(|(_, exponent)| exponent.starts_with(['+', '-']))
+}
+
+/// Whether a cell has a fraction or an exponent, and is the shortest text for its `f64`. Storing it as a real
+/// number then loses nothing.
+pub(super) fn is_shortest_real(cell: &str) -> bool {
+    let is_shortest = |real: f64| real.to_string() == cell || format!("{real:?}") == cell.replace("e+", "e");
+    cell.contains(['.', 'e']) && cell.parse().is_ok_and(is_shortest)
 }
 
 /// Whether a cell is a number, possibly with the formatting of a spreadsheet.
@@ -119,6 +128,9 @@ mod tests {
             ("1.250 0.5", "NUMERIC"),
             ("0.250 1250.125 1 1.0", "NUMERIC"),
             ("1 -2", "INTEGER"),
+            ("9.5 10.333333333333334 1.2345678901234568e-7 1.2345678901234567e+19", "NUMERIC"),
+            ("9.5 10.333333333333333", "TEXT"),
+            ("1 1234567890123456", "TEXT"),
             ("\"1\" \"2\"", "TEXT"),
             ("+4930 +4931", "TEXT"),
         ] {

@@ -104,6 +104,11 @@ impl Import {
         };
         let path = path.display().to_string();
         let bytes = copy.bytes()?;
+        if let Source::Csv { file, .. } = &source
+            && file.skipped_rows > 0
+        {
+            output::print_stderr(format!("shardloom: skipped {} blank row(s) of {path}", file.skipped_rows));
+        }
         global.output().print(&json!({ "file": path, "bytes": bytes, "restore_point": point }), || {
             let summary = match &source {
                 Source::Csv { file, table } => format!(

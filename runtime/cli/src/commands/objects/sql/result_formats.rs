@@ -14,6 +14,10 @@ pub(super) fn to_csv(result: &SqlResult) -> String {
     let to_cell = |value: &JsonSqlValue| match &value.0 {
         SqlValue::Null => String::new(),
         SqlValue::Text(text) => quoted(text),
+        // An import takes an exponent without a sign for part of a code.
+        SqlValue::Real(real) if real.is_finite() && real.abs() > 1.0 => {
+            format!("{real:?}").replace('e', "e+")
+        }
         value => to_literal(value),
     };
     let header = Vec::from_iter(result.columns.iter().map(|name| quoted(name)));
