@@ -115,6 +115,10 @@ export class CallSeries {
 
 export class Call {
   hasEnded = false;
+  /** Whether the node restores the instance's memory if the call fails, so that an exception need not end the instance. */
+  hasCheckpoint = false;
+  /** Whether the instance would have ended without that checkpoint. The call must then fail. */
+  hasFatalError = false;
   /** @type {CallSeries | undefined} */
   series;
   /** Whether `finish` has yet to run. Workers, workflow turns and background work have rules of their own. */
@@ -306,7 +310,7 @@ export class Call {
   /** @param {string} message */
   #fail(message) {
     const error = new Error(message);
-    if (this.#isStallFatal) endBy(error);
+    if (this.#isStallFatal) endBy(error, this);
     this.#onStall?.(error);
   }
 }

@@ -144,11 +144,38 @@ for (const [cause, drop] of Object.entries({
     for (const word of ["a", "b"]) {
       await callDraft(cause, "type", word);
       assert.deepEqual([await callDraft(cause, "reject"), await callDraft(cause, "reject")], [400, 400]);
+      for (const method of ["trim", "parse", "parseInCallback"]) assert.equal(await callDraft(cause, method, "{"), 500);
     }
     await drop();
     assert.deepEqual([await callDraft(cause, "inMemory"), await callDraft(cause, "saved")], [["a", "b"], ["a", "b"]]);
   });
 }
+
+test("an exception fails alike with and without a pending save, and an exceeded limit is a crash", async () => {
+  const failureOf = async (method, body) => {
+    const response = await fetch(`${node}/v1/call/draft/thrown?method=${method}`, { method: "POST", body });
+    const { code, detail, executed, retryable } = await response.json();
+    return { status: response.status, code, executed, retryable, cause: detail.match(/^[\w :]+/)[0] };
+  };
+  await callDraft("thrown", "inMemory");
+  const expected = await failureOf("trim", "[{}]");
+  assert.equal(expected.code, "guest-trap");
+  await callDraft("thrown", "type", "a");
+  assert.deepEqual([await failureOf("trim", "[{}]"), await failureOf("parse", '["{"]')], [expected, expected]);
+
+  await callDraft("thrown", "trimInTimer");
+  let timer;
+  do {
+    const { timers } = JSON.parse((await run(BINARY, "timers", "draft", "thrown", "--json")).stdout);
+    timer = timers.find(({ name }) => name === "trim");
+  } while (timer.trouble === null);
+  assert.match(timer.trouble, /the guest trapped: exited with status 1/);
+  assert.equal(timer.given_up, 0);
+  assert.match((await run(BINARY, "logs", "draft")).stdout, /SyntaxError/);
+  assert.deepEqual(await callDraft("thrown", "inMemory"), ["a"]);
+
+  assert.equal((await failureOf("exhaustMemory", "")).code, "guest-limit");
+});
 
 test("an erasure discards a debounced save", async () => {
   await callDraft("erased", "type", "a");

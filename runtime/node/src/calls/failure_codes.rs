@@ -4,9 +4,23 @@
 //! writes `[shardloom:CODE] MESSAGE`. If a method's own failure could pass for one of them, it gets the code
 //! `method`.
 
+use shardloom_host::{CallError, Failure, GuestTrap};
 use shardloom_protocol::call::GuestFailure;
 
 const PREFIX: &str = "[shardloom:";
+
+/// The whole message of a class that would have exited, but has returned so that its memory can be restored.
+const EXCEPTION: &str = "[shardloom:exception] ";
+
+/// Converts the report of an uncaught exception to the trap that a class without a checkpoint causes.
+pub fn decode_exception(error: CallError) -> CallError {
+    match error {
+        CallError::Failure(Failure::Failed(text)) if text == EXCEPTION => {
+            CallError::Trap(GuestTrap { reason: "exited with status 1".to_owned(), backtrace: String::new() })
+        }
+        other => other,
+    }
+}
 
 /// Converts a failure of a class, and removes the code from its message.
 pub fn decode(mut failure: GuestFailure) -> GuestFailure {

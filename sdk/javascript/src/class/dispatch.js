@@ -296,7 +296,7 @@ export function handlerFor(definition) {
     const outcome = session.invocation?.outcome;
     if (session.invocation?.isResident && !session.isStale) resident = session;
     session.invocation = undefined;
-    // The node copies the memory before the next call, and restores it if that call is rejected.
+    // The node copies the memory before the next call, and restores it if that call fails.
     if (session.background?.hasTimeouts) reply = { ...reply, headers: [...reply.headers, [TIMEOUTS_HEADER, "checkpoint"]] };
     return outcome === undefined ? reply : { ...reply, headers: [...reply.headers, ["shardloom-outcome", outcome]] };
   }
@@ -316,6 +316,8 @@ export function handlerFor(definition) {
       const session = invocation.isResident && resident?.key === request.key ? resident : new Session(definition, request.key);
       if (invocation.isResident) resident = undefined;
       session.invocation = invocation;
+      // Restored timeouts would fail `$wake` again in every retry, so its failure ends the instance.
+      if (invocation.hasCheckpoint && request.method !== WAKE) Object.assign(owningCall() ?? {}, { hasCheckpoint: true });
       try {
         const isHook = invocation.hook !== undefined && request.method === "";
         const reply = withUnawaitedWork(session, invocation, isHook ? runHook(session, invocation) : runMethod(session, invocation));

@@ -13,6 +13,8 @@ export class Invocation {
   search = "";
   isQuery = false;
   isResident = false;
+  /** Whether the node restores the instance's memory if the call fails. */
+  hasCheckpoint = false;
   /** Whether the method is unknown or `authorize` has denied the caller, so that no method has run. */
   isRejected = false;
   isInterruptCheck = false;
@@ -34,6 +36,7 @@ export class Invocation {
       else if (name === "shardloom-params") this.search = header[1];
       else if (name === "shardloom-socket") this.hook = header[1];
       else if (name === "shardloom-resident") this.isResident = header[1] === "true";
+      else if (name === "shardloom-checkpoint") this.hasCheckpoint = header[1] === "true";
       else if (name === "shardloom-interrupt") this.isInterruptCheck = header[1] === "check";
     }
   }

@@ -4,6 +4,9 @@ import { beginCall, runHousekeeping } from "../call.js";
 import { fail } from "../fail.js";
 import { log } from "../log.js";
 
+/** The node reports this failure as a trap. `docs/design/classes.md` defines the code. */
+const EXCEPTION = { tag: "failed", val: "[shardloom:exception] " };
+
 let hasWarned = false;
 
 /** @param {number} delay In milliseconds. */
@@ -27,13 +30,16 @@ export function asynchronous(handler) {
         const reply = handler.handle(request);
         const result = reply instanceof Promise ? await call.until(reply) : reply;
         if (call.isStrict) await call.until(call.finish()).catch(fail);
-        return result;
+        if (!call.hasFatalError) return result;
+      } catch (error) {
+        if (!call.hasFatalError) throw error;
       } finally {
         // The node drops an instance that returns with an operation in flight.
         const cancelled = call.end();
         if (call.cancelledTimeout !== undefined && !hasWarned) warnOfCancelledTimeout(call.cancelledTimeout);
         if (cancelled !== undefined) await cancelled;
       }
+      throw EXCEPTION;
     },
   };
 }

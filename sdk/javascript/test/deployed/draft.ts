@@ -23,6 +23,31 @@ export default class Draft extends Durable {
     throw new Invalid("the word is not allowed");
   }
 
+  @call trim(input: { text: string }) {
+    this.type("thrown");
+    this.state.set("words", this.words);
+    this.type(input.text.trim());
+  }
+
+  @call async parse(text: string) {
+    this.type("thrown after a wait");
+    await new Promise((resolve) => setTimeout(resolve, 1));
+    this.type(JSON.parse(text));
+  }
+
+  @call parseInCallback(text: string) {
+    this.type("thrown in a callback");
+    return new Promise((resolve) => setTimeout(() => resolve(JSON.parse(text)), 1));
+  }
+
+  @call trimInTimer() {
+    this.timer("trim", 0).trim(JSON.parse("{}"));
+  }
+
+  @call exhaustMemory() {
+    for (const buffers = []; ; ) buffers.push(new ArrayBuffer(16 << 20));
+  }
+
   @call inMemory() {
     return this.words;
   }

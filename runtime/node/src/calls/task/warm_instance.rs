@@ -77,6 +77,9 @@ impl WarmInstance {
         state: Arc<dyn StateView>,
     ) -> (WarmInstance, CallOutput) {
         let (instance, mut output) = self.instance.call_owned(request, deadline, state).await;
+        if self.has_failure_codes {
+            output.result = output.result.map_err(failure_codes::decode_exception);
+        }
         let last_call = match self.is_resident {
             true => LastCall::take_from(&mut output, &instance, self.has_failure_codes),
             false => LastCall::Completed(Timeouts::None),
@@ -124,6 +127,10 @@ impl WarmInstance {
 
 /// The header that tells a guest that its memory may cache the state of the call's object.
 const RESIDENT_HEADER: &str = "shardloom-resident";
+
+/// The header that tells a class to return an uncaught exception instead of exiting, because its memory is
+/// restored or dropped if the call fails.
+const CHECKPOINT_HEADER: &str = "shardloom-checkpoint";
 
 /// How long before the caller's deadline a running call is aborted, but at most a tenth of the remaining
 /// time.
@@ -185,6 +192,9 @@ impl ShardTask {
         };
         if warm.is_resident {
             request.headers.push((RESIDENT_HEADER.to_owned(), true.to_string()));
+        }
+        if warm.timeouts == Timeouts::Checkpointed && warm.has_failure_codes {
+            request.headers.push((CHECKPOINT_HEADER.to_owned(), true.to_string()));
         }
         warm.gate_requests(cx.handle);
         let requests = warm.requests.clone();
