@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use crate::server::NodeServer;
 use crate::view::View;
 
-/// The delay that a node that is down adds to a deploy.
+/// The delay that a node that is down adds to a deploy. It covers two lease renewals.
 const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// A few lease renewals. A node that still counts as unreachable then is stalled.
 const RETURN_TIMEOUT: Duration = Duration::from_secs(3);
@@ -25,10 +25,16 @@ pub(super) async fn await_returning(server: &NodeServer) -> Arc<View> {
     if unreachable.is_empty() {
         return view;
     }
+    let probe_deadline = Instant::now() + PROBE_TIMEOUT;
     let local = || async { Default::default() };
     let replies = server
         .cluster
         .fan_out(unreachable, TrafficClass::Control, rpc::MissingComponents, PROBE_TIMEOUT, local)
+        .await;
+    // A probe fails at once while this node waits to dial again, even if the peer is back.
+    server
+        .cluster
+        .view_when(|view| replies.iter().all(|(node, _)| view.is_live(*node)), probe_deadline)
         .await;
     let has_all = |view: &View| replies.iter().all(|(node, reply)| reply.is_err() || view.is_live(*node));
     server.cluster.view_when(has_all, Instant::now() + RETURN_TIMEOUT).await
