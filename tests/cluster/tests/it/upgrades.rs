@@ -138,6 +138,8 @@ fn rolling_upgrade_fails_no_call() {
     with_cluster(older_options(3), |cluster| {
         wait_for_level(cluster, OLDER)?;
         deploy(cluster, "one")?;
+        cluster.deploy("counter", "protected", &["--callers", "token"])?;
+        cluster.cli(&["token", "create", "--role", "reader", "--name", "prometheus"])?;
         let order = nodes_by_id(cluster)?;
         let ((), report) = under_load(&urls(cluster), |progress| {
             progress.wait_for_calls(CALLS_BETWEEN)?;
@@ -169,6 +171,8 @@ fn rolling_upgrade_fails_no_call() {
         ensure!(!table.contains("shardloom.formats"), "an internal label is shown\n{table}");
         let status = cluster.cli(&["status"])?;
         ensure!(status.contains(&format!("formats    level {NEWEST}\n")), "{status}");
+        let warnings = cluster.status(0)?.warnings.join("\n");
+        ensure!(warnings.contains("`reader` tokens cannot call workloads: prometheus"), "{warnings}");
         let events = cluster.cli(&["events", "--since", "0"])?;
         ensure!(events.matches("formats-raised").count() == 2, "{events}");
         let audit = cluster.cli(&["audit"])?;
