@@ -26,17 +26,19 @@ export function asynchronous(handler) {
       const busy = runHousekeeping();
       if (busy !== undefined) await busy;
       const call = beginCall();
+      let hasSucceeded = false;
       try {
         const reply = handler.handle(request);
         const result = reply instanceof Promise ? await call.until(reply) : reply;
         if (call.isStrict) await call.until(call.finish()).catch(fail);
-        if (!call.hasFatalError) return result;
+        hasSucceeded = !call.hasFatalError;
+        if (hasSucceeded) return result;
       } catch (error) {
         if (!call.hasFatalError) throw error;
       } finally {
         // The node drops an instance that returns with an operation in flight.
         const cancelled = call.end();
-        if (call.cancelledTimeout !== undefined && !hasWarned) warnOfCancelledTimeout(call.cancelledTimeout);
+        if (hasSucceeded && call.cancelledTimeout !== undefined && !hasWarned) warnOfCancelledTimeout(call.cancelledTimeout);
         if (cancelled !== undefined) await cancelled;
       }
       throw EXCEPTION;

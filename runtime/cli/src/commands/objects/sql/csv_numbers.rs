@@ -40,7 +40,12 @@ pub(super) fn numeric_type(file: &CsvFile, column: usize) -> anyhow::Result<&'st
             hints::option("--text-column", name)
         );
     }
-    Ok(if cells(file, column).all(|(_, cell)| cell.parse::<i64>().is_ok()) { "INTEGER" } else { "NUMERIC" })
+    let integers = || cells(file, column).map(|(_, cell)| cell.parse::<i64>().is_ok());
+    if integers().all(|is_integer| is_integer) {
+        return Ok("INTEGER");
+    }
+    // A NUMERIC column stores 7.0 as the integer 7.
+    Ok(if integers().any(|is_integer| is_integer) { "NUMERIC" } else { "REAL" })
 }
 
 /// Fails if the column's points may separate thousands, or the parts of version numbers.
@@ -125,10 +130,10 @@ mod tests {
             ("1.250 980 12.000", "may mean 1250"),
             ("-1.250", "may mean -1250"),
             ("1.1 1.2 1.10", "would become equal"),
-            ("1.250 0.5", "NUMERIC"),
+            ("1.250 0.5 7.0", "REAL"),
             ("0.250 1250.125 1 1.0", "NUMERIC"),
             ("1 -2", "INTEGER"),
-            ("9.5 10.333333333333334 1.2345678901234568e-7 1.2345678901234567e+19", "NUMERIC"),
+            ("9.5 10.333333333333334 1.2345678901234568e-7 1.2345678901234567e+19", "REAL"),
             ("9.5 10.333333333333333", "TEXT"),
             ("1 1234567890123456", "TEXT"),
             ("\"1\" \"2\"", "TEXT"),
