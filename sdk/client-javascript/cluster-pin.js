@@ -7,6 +7,8 @@ export const CLUSTER_HEADER = "shardloom-cluster";
 const FINAL = [101, 200, 400, 404, 409, 422];
 /** The statuses that a proxy sends on behalf of a node. */
 const PROXY_STATUSES = [401, 429, 502, 503, 504];
+/** The start of each ID of `shardloom dev`, which is a new cluster after a restart. */
+const DISPOSABLE = "00000000";
 const NODE_TYPES = ["application/problem+json", "text/event-stream"];
 
 export class ClusterPin {
@@ -81,7 +83,8 @@ export class ClusterPin {
     if (FINAL.includes(status)) this.id ??= reported;
     if (this.id === undefined || this.id === reported) return;
     const votes = [...this.#reports.values()].filter((id) => id === reported).length;
-    if (!this.#isFixed && votes * 2 > this.#nodeCount) {
+    const areDisposable = this.id.startsWith(DISPOSABLE) && reported.startsWith(DISPOSABLE);
+    if (areDisposable && !this.#isFixed && votes * 2 > this.#nodeCount) {
       console.warn(`shardloom: switching from cluster ${this.id} to ${reported}, which most URLs now report, including ${origin}`);
       this.id = reported;
       this.#warned.clear();

@@ -15,6 +15,8 @@ _HEADER = "shardloom-cluster"
 _FINAL = (101, 200, 400, 404, 409, 422)
 #: The statuses that a proxy sends on behalf of a node.
 _PROXY_STATUSES = (401, 429, 502, 503, 504)
+#: The start of each ID of `shardloom dev`, which is a new cluster after a restart.
+_DISPOSABLE = "00000000"
 _NODE_TYPES = ("application/problem+json", "text/event-stream")
 _LOG = logging.getLogger("shardloom_client")
 
@@ -73,9 +75,11 @@ class ClusterPin:
         self._reports[origin] = reported
         if self.id is None and status in _FINAL:
             self.id = reported
-        if self.id in (None, reported):
+        if self.id is None or self.id == reported:
             return None
-        if not self._is_fixed and list(self._reports.values()).count(reported) * 2 > self._node_count:
+        are_disposable = self.id.startswith(_DISPOSABLE) and reported.startswith(_DISPOSABLE)
+        votes = list(self._reports.values()).count(reported)
+        if are_disposable and not self._is_fixed and votes * 2 > self._node_count:
             old, self.id = self.id, reported
             self._warned.clear()
             return (

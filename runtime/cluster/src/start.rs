@@ -83,6 +83,8 @@ pub enum StartMode {
         join_policy: JoinPolicy,
         /// Digest of the admin token.
         admin_token: Digest,
+        /// Whether the cluster gets a [disposable](shardloom_sharding::ids::ClusterId::is_disposable) ID.
+        is_disposable: bool,
     },
     /// Join the cluster of a node at one of these addresses.
     Join {

@@ -54,6 +54,19 @@ pub struct Boot(pub u64);
 #[serde(transparent)]
 pub struct Term(pub u64);
 
+impl ClusterId {
+    /// Returns an ID for `shardloom dev`. Its first eight hex digits are zero.
+    pub fn disposable(random: u64) -> ClusterId {
+        ClusterId(random >> u32::BITS)
+    }
+
+    /// Whether clients may exchange this cluster for another disposable one. The JavaScript and Python
+    /// clients apply the same rule.
+    pub fn is_disposable(self) -> bool {
+        self.0 >> u32::BITS == 0
+    }
+}
+
 impl ShardId {
     /// Returns the shard as an index into a table with one row per shard.
     pub fn index(self) -> usize {

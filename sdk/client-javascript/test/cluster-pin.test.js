@@ -8,8 +8,9 @@ import { guest, Nodes, until } from "../../../tests/page/nodes.js";
 import { Client } from "../client.js";
 import { cleanups, events, problem, respond, serve, test } from "./servers.js";
 
-const OWN = "a".repeat(16);
-const OTHER = "b".repeat(16);
+// Clusters of `shardloom dev`, which are the only ones between which a client switches.
+const OWN = "00000000aaaaaaaa";
+const OTHER = "00000000bbbbbbbb";
 const from = (id, step) => ({ ...step, headers: { "shardloom-cluster": id } });
 const ok = (id) => from(id, respond(200, "text/plain", id));
 // A node sends 421. Some versions of `fetch` repeat the request after that status, which would skip a script's step.
@@ -62,6 +63,18 @@ test("the majority's ID is adopted unless the ID is fixed", async (context) => {
     await client.call("w", "k");
     await client.call("w", "k");
     assert.deepEqual(sentIds(first), expected);
+  }
+});
+
+test("a client never switches from or to a production cluster", async (context) => {
+  mockWarn(context);
+  const [first, second] = ["a".repeat(16), "b".repeat(16)];
+  for (const [own, other] of [[first, second], [first, OTHER], [OWN, second]]) {
+    const server = await serve(ok(own), wrong(other));
+    const client = new Client(server.url, { triesMax: 2 });
+    await client.call("w", "k");
+    await assert.rejects(client.call("w", "k"), { code: "wrong-cluster", executed: "no" });
+    assert.deepEqual(sentIds(server), [undefined, own, own]);
   }
 });
 

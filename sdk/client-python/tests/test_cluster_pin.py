@@ -8,7 +8,8 @@ from shardloom_client import BadCall, CallError, Client, InDoubt, Unavailable
 from test_client import OVERLOADED, OWNER_LOST, ok, problem
 from test_failover import ServerTestCase
 
-OWN, OTHER = "a" * 16, "b" * 16
+# Clusters of `shardloom dev`, which are the only ones between which a client switches.
+OWN, OTHER = "00000000aaaaaaaa", "00000000bbbbbbbb"
 OK_A, OK_B = ok(shardloom_cluster=OWN), ok(shardloom_cluster=OTHER)
 WRONG = problem(421, "wrong-cluster", "no", shardloom_cluster=OTHER)
 
@@ -60,6 +61,15 @@ class ClusterPinning(ServerTestCase):
             client.call("w", "k")
             client.call("w", "k")
             self.assertEqual(sent_ids(first), expected)
+
+    def test_client_never_switches_from_or_to_a_production_cluster(self):
+        for own, other in [("a" * 16, "b" * 16), ("a" * 16, OTHER), (OWN, "b" * 16)]:
+            rejection = problem(421, "wrong-cluster", "no", shardloom_cluster=other)
+            server = self.serve(ok(shardloom_cluster=own), rejection)
+            client = self.client(server.url, tries_max=2)
+            client.call("w", "k")
+            self.assertRaisesRegex(Unavailable, "wrong-cluster", client.call, "w", "k")
+            self.assertEqual(sent_ids(server), [None, own, own])
 
     def test_call_in_doubt_keeps_its_cluster(self):
         server = self.serve(OK_A, OWNER_LOST, WRONG, WRONG, OK_B)

@@ -37,8 +37,8 @@ impl ClusterPin {
         self.id
     }
 
-    /// Records a response. Returns true if the client has switched to another cluster, because most of the
-    /// `configured` nodes now report it.
+    /// Records a response. Returns true if the client has switched from one disposable cluster to another,
+    /// which most of the `configured` nodes now report.
     pub(crate) fn observe(&mut self, configured: &[Address], from: &Address, report: ClusterReport) -> bool {
         if configured.contains(from) && self.reports.get(from) != Some(&report.id) {
             self.reports.insert(from.clone(), report.id);
@@ -47,8 +47,9 @@ impl ClusterPin {
             self.id = Some(report.id);
         }
         let votes = || configured.iter().filter(|node| self.reports.get(*node) == Some(&report.id)).count();
+        let is_successor = |id: ClusterId| id != report.id && id.is_disposable() && report.id.is_disposable();
         let must_switch =
-            self.id.is_some_and(|id| id != report.id) && !self.is_fixed && 2 * votes() > configured.len();
+            self.id.is_some_and(is_successor) && !self.is_fixed && 2 * votes() > configured.len();
         if must_switch {
             self.id = Some(report.id);
         }

@@ -40,7 +40,9 @@ pub(super) async fn bootstrap_cluster(
     member: &Member,
 ) -> Result<NodeCertificates, ClusterError> {
     let raft_error = |error: &dyn std::fmt::Display| ClusterError::Raft { reason: error.to_string() };
-    let StartMode::Bootstrap { shards, replicas, join_policy, admin_token } = &options.start_mode else {
+    let StartMode::Bootstrap { shards, replicas, join_policy, admin_token, is_disposable } =
+        &options.start_mode
+    else {
         return Err(ClusterError::NoCluster);
     };
     let node = member.node;
@@ -49,7 +51,8 @@ pub(super) async fn bootstrap_cluster(
         let voters = BTreeMap::from([(node, openraft::EmptyNode::default())]);
         group.raft.initialize(voters).await.map_err(|error| raft_error(&error))?;
     }
-    let ca = ClusterCa::create(ClusterId(random()?))?;
+    let id = if *is_disposable { ClusterId::disposable(random()?) } else { ClusterId(random()?) };
+    let ca = ClusterCa::create(id)?;
     let bootstrap_config = BootstrapConfig {
         cluster: ca.cluster(),
         shard_count: *shards,

@@ -64,6 +64,7 @@ impl SharedRuntimeCluster {
             replicas: self.replicas,
             join_policy: JoinPolicy::Auto,
             admin_token: Digest([0; 32]),
+            is_disposable: false,
         }
     }
 

@@ -180,6 +180,7 @@ impl TestCluster {
             replicas: 3,
             join_policy: JoinPolicy::Auto,
             admin_token: Digest([0; 32]),
+            is_disposable: false,
         };
         cluster.run(0, mode).await;
         for node in 1..nodes {

@@ -158,11 +158,14 @@ pub struct Bootstrap {
     pub replicas: u32,
     /// Whether nodes with a valid token become members automatically.
     pub join_policy: JoinPolicy,
+    /// Set by `shardloom dev`, so that running clients follow it when it restarts as a new cluster.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub disposable: bool,
 }
 
 impl Default for Bootstrap {
     fn default() -> Self {
-        Self { shards: 1024, replicas: 3, join_policy: JoinPolicy::Auto }
+        Self { shards: 1024, replicas: 3, join_policy: JoinPolicy::Auto, disposable: false }
     }
 }
 

@@ -364,6 +364,7 @@ fn choose_start_mode(config: &NodeConfig) -> anyhow::Result<StartMode> {
             replicas: bootstrap.replicas,
             join_policy: bootstrap.join_policy.into(),
             admin_token: Digest(Sha256::digest(admin_token(&config.data)?).into()),
+            is_disposable: bootstrap.disposable,
         });
     }
     match &config.join {

@@ -164,7 +164,8 @@ impl Dev {
         }
         for index in old_nodes.iter().copied() {
             let defaults = Bootstrap::default();
-            let bootstrap = Bootstrap { shards: self.shards.unwrap_or(defaults.shards), ..defaults };
+            let bootstrap =
+                Bootstrap { shards: self.shards.unwrap_or(defaults.shards), disposable: true, ..defaults };
             let config = NodeConfig { bootstrap: (index == 1).then_some(bootstrap), ..home.config(index) };
             cluster.start(index, self.with_client_access(config));
         }

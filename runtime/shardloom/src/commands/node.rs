@@ -444,7 +444,8 @@ mod tests {
         )
         .unwrap();
         assert_eq!(config.listen.http.port(), 1);
-        let bootstrap = Bootstrap { shards: 16, replicas: 3, join_policy: JoinPolicy::Manual };
+        let bootstrap =
+            Bootstrap { shards: 16, replicas: 3, join_policy: JoinPolicy::Manual, disposable: false };
         assert_eq!(config.bootstrap, Some(bootstrap));
         assert_eq!((config.placement.capacity, config.placement.labels.len()), (7, 2));
         assert_eq!(config.log_format, LogFormat::Json);

@@ -4,8 +4,10 @@ use shardloom_client::{Call, Client, Executed};
 
 use crate::node::{MockNode, MockResponse, UNREACHABLE_URL};
 
-const INTENDED: &str = "00000000000000a1";
-const OTHER: &str = "00000000000000b2";
+const INTENDED: &str = "aaaaaaaaaaaaaaaa";
+const OTHER: &str = "bbbbbbbbbbbbbbbb";
+const DEV: &str = "00000000aaaaaaaa";
+const NEXT_DEV: &str = "00000000bbbbbbbb";
 
 fn success(cluster: &'static str) -> MockResponse {
     let reply = MockResponse::Success { node: 1, shard: 0, epoch: 1, http: None };
@@ -40,12 +42,15 @@ async fn configured_id_applies_to_the_first_call() {
 }
 
 #[tokio::test]
-async fn only_an_unconfigured_client_follows_a_replaced_cluster() {
-    for is_configured in [false, true] {
-        let node = MockNode::scripted(|_, count| success(if count == 0 { INTENDED } else { OTHER })).await;
-        let builder = Client::builder().node(node.url()).attempts(3);
-        let client = if is_configured { builder.cluster(INTENDED) } else { builder }.build().unwrap();
-        client.call(&call()).await.unwrap();
-        assert_eq!(client.call(&call()).await.is_err(), is_configured);
+async fn only_an_unconfigured_client_follows_a_restarted_dev_cluster() {
+    for (old, new) in [(DEV, NEXT_DEV), (DEV, OTHER), (INTENDED, NEXT_DEV), (INTENDED, OTHER)] {
+        for is_configured in [false, true] {
+            let node = MockNode::scripted(move |_, count| success(if count == 0 { old } else { new })).await;
+            let builder = Client::builder().node(node.url()).attempts(3);
+            let client = if is_configured { builder.cluster(old) } else { builder }.build().unwrap();
+            client.call(&call()).await.unwrap();
+            let must_follow = (old, new, is_configured) == (DEV, NEXT_DEV, false);
+            assert_eq!(client.call(&call()).await.is_ok(), must_follow, "{old} to {new}");
+        }
     }
 }

@@ -216,6 +216,15 @@ fn all_nodes_are_live_once_started() -> Result<()> {
 }
 
 #[test]
+fn cluster_id_lets_clients_follow_a_restart() -> Result<()> {
+    let mut dev = DevProcess::new()?;
+    dev.start(NODES)?;
+    let status: Value = serde_json::from_str(&dev.cli(&["status", "--json"])?)?;
+    ensure!(status["cluster_id"].as_str().is_some_and(|id| id.starts_with("00000000")), "{status}");
+    Ok(())
+}
+
+#[test]
 fn removed_nodes_stay_removed_after_restart() -> Result<()> {
     let mut dev = DevProcess::new()?;
     dev.start(3)?;

@@ -99,8 +99,13 @@ impl TestCluster {
         let filter = tracing_subscriber::EnvFilter::from_default_env();
         let _ = tracing_subscriber::fmt().with_env_filter(filter).with_test_writer().try_init();
         let (shards, admin_token) = (setup.shards, Digest(Sha256::digest(ADMIN_TOKEN).into()));
-        let bootstrap =
-            StartMode::Bootstrap { shards, replicas: 3, join_policy: JoinPolicy::Auto, admin_token };
+        let bootstrap = StartMode::Bootstrap {
+            shards,
+            replicas: 3,
+            join_policy: JoinPolicy::Auto,
+            admin_token,
+            is_disposable: false,
+        };
         let nodes = vec![TestNode::start(bootstrap, &setup).await];
         let mut cluster = TestCluster {
             nodes,
