@@ -102,7 +102,7 @@ pub struct BackupManifest {
     /// The write fences that held throughout the backup. A restore does not set them.
     #[serde(default, skip_serializing_if = "Fences::is_empty")]
     pub fences: Fences,
-    /// The losses that `shardloom salvage` found.
+    /// The losses that `shardloom salvage` found, or the damaged components that a backup omits.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub salvage_warnings: Vec<String>,
 }

@@ -11,7 +11,7 @@ const MEMORY_ADVICE = "the instance needs more memory than the workload's limit 
  * @param {unknown} error
  */
 export function described(error) {
-  if (!(error instanceof Error)) return `thrown: ${String(error)}`;
+  if (!(error instanceof Error)) return `thrown: ${formatLink(error)}`;
   const chain = [/** @type {unknown} */ (error)];
   for (const link of chain) {
     if (!(link instanceof Error)) continue;

@@ -30,6 +30,8 @@ pub struct BackupSummary {
     pub finished_at_unix_ms: Option<u64>,
     pub shards: u32,
     pub missing_shards: Vec<u32>,
+    /// The components that the backup lacks, because no node had them intact.
+    pub losses: Vec<String>,
     pub rows: u64,
     /// The uncompressed size.
     pub bytes: u64,
@@ -50,9 +52,10 @@ impl CatalogEntry {
         self.summary.as_ref().is_some_and(|summary| !summary.missing_shards.is_empty())
     }
 
-    /// Returns whether the backup has all shards, and all its blobs exist.
+    /// Returns whether the backup has all shards and components, and all its blobs exist.
     pub fn is_complete(&self) -> bool {
-        self.damage.is_none() && !self.is_partial()
+        let has_components = self.summary.as_ref().is_some_and(|summary| summary.losses.is_empty());
+        self.damage.is_none() && !self.is_partial() && has_components
     }
 }
 
@@ -85,6 +88,7 @@ fn summarize(bucket: &Bucket, id: BackupId, index: &BackupIndex) -> BackupSummar
         finished_at_unix_ms: manifest.finished_at_unix_ms,
         shards: manifest.shard_count,
         missing_shards: manifest.missing_shards.clone(),
+        losses: manifest.salvage_warnings.clone(),
         rows: manifest.rows(),
         bytes: manifest.bytes(),
         bytes_added: index.bytes_added_by(id),

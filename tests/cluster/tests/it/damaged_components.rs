@@ -11,7 +11,7 @@ fn options() -> Result<ClusterOptions> {
 }
 
 /// Truncates the node's copy of a guest.
-fn damage(cluster: &Cluster, guest: &str) -> Result<()> {
+pub(crate) fn damage(cluster: &Cluster, guest: &str) -> Result<()> {
     let bytes = fs::read(artefacts::guest(guest)?)?;
     for entry in fs::read_dir(cluster.data_directories()[0].join("components"))? {
         let path = entry?.path();

@@ -123,6 +123,9 @@ fn list(global: &Global, bucket: &Bucket) -> anyhow::Result<()> {
             backups.extend(entry.summary);
         }
     }
+    for backup in &backups {
+        notes.extend(backup.losses.iter().map(|loss| format!("\n{}: {loss}", backup.id)));
+    }
     notes.extend(
         partial
             .iter()

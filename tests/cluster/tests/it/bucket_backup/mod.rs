@@ -173,6 +173,20 @@ fn incremental_backup_restores_at_every_scope() -> Result<()> {
 }
 
 #[test]
+fn prune_keeps_the_last_backup_that_has_a_component() -> Result<()> {
+    with_bucket(1, |operator| {
+        operator.cluster.deploy("posted", "damaged", &[])?;
+        let intact = operator.run(&["backup", URL])?["id"].clone();
+        crate::damaged_components::damage(operator.cluster, "posted")?;
+        let lacking = operator.run(&["backup", URL, "--full", "--partial", "--keep=1"])?;
+        ensure!(lacking["losses"][0].is_string(), "{lacking}");
+        operator.run(&["backups", "prune", URL, "--keep=1"])?;
+        ensure!(operator.complete()?.contains(&intact), "the only copy of the component was deleted");
+        Ok(())
+    })
+}
+
+#[test]
 fn prune_spares_running_backup_and_discards_killed_one() -> Result<()> {
     with_bucket(1, |operator| {
         let first = operator.run(&["backup", URL])?;

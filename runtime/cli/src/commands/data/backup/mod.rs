@@ -149,10 +149,7 @@ fn write_to_bucket(
     text += &format!("\nsent {}; {reused} shard(s) were unchanged", HumanBytes(bucket.traffic.sent()));
     let job =
         PruneJob { retention, all_clusters: false, abandoned_after: ABANDONED_AFTER.into(), dry_run: false };
-    // An older backup may have the only intact copy of a component.
-    let pruned = (retention.is_set() && manifest.salvage_warnings.is_empty())
-        .then(|| buckets::prune(bucket, &job))
-        .transpose();
+    let pruned = retention.is_set().then(|| buckets::prune(bucket, &job)).transpose();
     if let Ok(Some(report)) = &pruned {
         reply["pruned"] = json!(report);
         text += &format!("\n{}", buckets::format_prune_report(report));
