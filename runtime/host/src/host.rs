@@ -97,7 +97,7 @@ pub enum LoadError {
     /// The component implements a different world than the one requested.
     #[error("component {digest} is a {found}, not a {expected}")]
     WrongWorld { digest: Digest, expected: World, found: World },
-    /// The bytes on disk do not match the digest. They were removed and must be fetched again.
+    /// The bytes on disk do not match the digest. The component must be admitted again.
     #[error("component {0} was corrupted on disk")]
     Corrupt(Digest),
     /// The compiled code was missing or from another version, and recompilation failed.
@@ -408,7 +408,7 @@ impl HostInner {
         if Digest::compute(&bytes) == *digest {
             return Ok(bytes);
         }
-        self.artifacts.remove(digest).map_err(LoadError::Directory)?;
+        // The files stay, because the compiled code still runs, and no other node may have the component.
         Err(LoadError::Corrupt(*digest))
     }
 

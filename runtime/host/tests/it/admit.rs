@@ -155,7 +155,7 @@ async fn corrupt_component_is_detected_and_readmitted() {
     fs::write(find_file(&fixture, "wasm"), b"damaged").unwrap();
     assert_eq!(fixture.host.admitted(&digest).await.unwrap(), None);
     assert!(matches!(fixture.host.component(&digest).await, Err(LoadError::Corrupt(_))));
-    assert!(matches!(fixture.host.component(&digest).await, Err(LoadError::Unknown(_))));
+    fixture.host.handler(&digest).await.expect("the compiled code is intact");
     assert_eq!(fixture.load_component("word-count").await, digest);
-    fixture.host.handler(&digest).await.unwrap();
+    assert_eq!(fixture.host.component(&digest).await.unwrap(), guest("word-count"));
 }

@@ -301,10 +301,18 @@ impl GuestRuntime {
         }
     }
 
-    /// Returns a component's bytes as they were uploaded. This never waits for a compilation.
+    /// Returns a component's bytes as they were uploaded. This compiles nothing, except to replace a
+    /// damaged copy that has no compiled code.
     pub async fn bytes(&self, component: &Digest) -> Result<Vec<u8>, GuestError> {
         match self.host.component(component).await {
-            Err(error) if is_missing(&error) => self.fetch(component).await.map(Vec::from),
+            Err(LoadError::Unknown(_)) => self.fetch(component).await.map(Vec::from),
+            Err(LoadError::Corrupt(_)) => {
+                let bytes = self.fetch(component).await?;
+                if let Err(error) = Box::pin(self.host.admit_with_missing_imports(&bytes)).await {
+                    tracing::warn!(%component, %error, "failed to replace a damaged component");
+                }
+                Ok(bytes.into())
+            }
             result => result.map_err(|error| rejected(component, &error)),
         }
     }
