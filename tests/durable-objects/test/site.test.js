@@ -40,13 +40,16 @@ describe("a Wrangler project", () => {
     await until("the warning", async () => /ignores the stub option locationHint/.test(await cluster.command("logs", "site")));
   });
 
-  it("gives each workload the variables and its own secrets", async () => {
-    const setSecret = (workload) => cluster.command("secrets", "set", workload, "API_KEY", "--file", resolve(PROJECT, "public/index.html"));
-    await setSecret("site");
+  it("gives objects the variables and the Worker's secrets, but not the reverse", async () => {
+    const setSecret = (workload, file) => cluster.command("secrets", "set", workload, "API_KEY", "--file", resolve(PROJECT, "public", file));
+    await setSecret("site", "index.html");
     await until("the Worker's secret", async () => (await endpoint.json("/read")).worker);
-    assert.deepEqual((await endpoint.json("/read")).object, { title: "Site" });
-    await setSecret("site-objects");
-    await until("the object's secret", async () => (await endpoint.json("/read")).object.secret);
+    await until("the inherited secret", async () => (await endpoint.json("/read")).object.secret);
+    const before = await endpoint.json("/read");
+    assert.deepEqual(before.object, { title: "Site", secret: "<h1>Home</h1>" });
+    await setSecret("site-objects", "about.html");
+    await until("the object's own secret", async () => /About/.test((await endpoint.json("/read")).object.secret));
+    assert.deepEqual((await endpoint.json("/read")).worker, before.worker);
   });
 
   it("completes calls that the Worker does not await", async () => {
