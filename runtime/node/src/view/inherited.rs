@@ -1,4 +1,4 @@
-//! What a workload has beyond its version: its access rules, and the secrets of its Worker.
+//! The settings that a version inherits: its workload's access rules, and the secrets of its Worker.
 
 use std::sync::Arc;
 

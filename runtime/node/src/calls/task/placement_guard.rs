@@ -22,8 +22,8 @@ use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 use crate::view::View;
 
-/// How long a call waits for a deploy that may move its key, before it makes that deploy fail. This covers a
-/// deploy for a workload without state.
+/// Maximum time that a call waits for a deploy that may move its key. The deploy then fails. A deploy of a
+/// workload without state finishes within it.
 const DEPLOY_WAIT_MAX: Duration = Duration::from_secs(1);
 
 impl CallContext<'_> {

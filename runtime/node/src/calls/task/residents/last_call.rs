@@ -17,7 +17,7 @@ pub enum Timeouts {
     Checkpointed,
 }
 
-/// How an instance's last call has ended.
+/// The outcome of an instance's last call.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum LastCall {
     /// The memory agrees with the state once the call's writes are logged.
