@@ -58,7 +58,9 @@ impl Client {
         }
         let probe = OutgoingRequest::for_endpoint(&HEALTHZ, "", &()).without_token().deadline(PROBE_TIMEOUT);
         let probe = probe.header(CLUSTER_HEADER, NO_CLUSTER);
-        let (mut first, mut has_reply, mut reports) = (0, false, Vec::new());
+        let mut first = 0;
+        let mut has_reply = false;
+        let mut reports = Vec::new();
         for (index, server) in self.servers[..self.explicit_count].iter().enumerate() {
             match self.send_to(server, &probe) {
                 Ok(reply) => {

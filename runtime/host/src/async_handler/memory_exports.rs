@@ -32,7 +32,9 @@ struct Layout {
 impl Layout {
     fn parse(component: &[u8]) -> Option<Layout> {
         let mut validator = Validator::new_with_features(WasmFeatures::all());
-        let (mut sections, mut components, mut instances) = (Vec::new(), Vec::new(), Vec::new());
+        let mut sections = Vec::new();
+        let mut components = Vec::new();
+        let mut instances = Vec::new();
         let mut outermost = None;
         for payload in Parser::new(0).parse_all(component) {
             let payload = payload.ok()?;

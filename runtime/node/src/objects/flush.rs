@@ -40,8 +40,10 @@ const STOP_CLOSURE: (u128, Duration) = (0, Duration::from_secs(24 * 60 * 60));
 
 /// Flushes the instances that are about to be dropped, until the future is dropped.
 pub async fn run(server: Arc<NodeServer>) {
-    let (holds, mut view_changes) = (server.cluster.flush_holds(), server.cluster.changed());
-    let (mut flushes, mut in_flight) = (FuturesUnordered::new(), HashSet::new());
+    let holds = server.cluster.flush_holds();
+    let mut view_changes = server.cluster.changed();
+    let mut flushes = FuturesUnordered::new();
+    let mut in_flight = HashSet::new();
     loop {
         if let Some(slots) = server.router.started_slots() {
             let view = server.cluster.view();

@@ -93,7 +93,7 @@ pub async fn roll_back(
         return Err(Problem::new(Code::Refused, detail));
     }
     let mut outcome = commit_change(server, authorization, &workload, change, Some(&spec), consent).await?;
-    outcome.notes.extend(kept_rules_note(name, (&target.spec, &no_labels), (&spec, &no_labels)));
+    outcome.notes.extend(kept_rules_note(name, &target.spec, &no_labels, &spec, &no_labels));
     Ok(outcome)
 }
 

@@ -146,7 +146,9 @@ impl Logs {
         only_node: Option<&str>,
     ) -> io::Result<usize> {
         let is_excluded = |node: &str| only_node.is_some_and(|only_node| only_node != node);
-        let (mut out, mut missing_count, mut recent) = (io::stdout().lock(), 0, RecentLines::default());
+        let mut out = io::stdout().lock();
+        let mut missing_count = 0;
+        let mut recent = RecentLines::default();
         while let Some(batch) = next_batch(incoming, self.follow.then_some(REORDER_WINDOW)) {
             for line in batch {
                 match serde_json::from_str(&line) {

@@ -52,7 +52,7 @@ pub(super) async fn resolve(
     if let Some(rules) = &existing_rules {
         let stated_spec = spec.clone();
         inherit_rules(manifest, rules.clone(), &mut spec, &mut labels);
-        notes.extend(kept_rules_note(name, (&stated_spec, &manifest.require_labels), (&spec, &labels)));
+        notes.extend(kept_rules_note(name, &stated_spec, &manifest.require_labels, &spec, &labels));
         if manifest.canary.is_some() {
             check_canary(name, rules, &spec)?;
         }
@@ -121,8 +121,10 @@ fn inherit_rules(manifest: &Manifest, rules: AccessRules, spec: &mut WorkloadSpe
 /// Describes the rules that a version has in addition to its own, if there are any.
 pub(crate) fn kept_rules_note(
     name: &str,
-    (own, own_labels): (&WorkloadSpec, &Labels),
-    (actual, labels): (&WorkloadSpec, &Labels),
+    own: &WorkloadSpec,
+    own_labels: &Labels,
+    actual: &WorkloadSpec,
+    labels: &Labels,
 ) -> Option<String> {
     let flags = differences(own, own_labels, actual, labels).into_iter().map(|difference| {
         match (difference.setting.as_str(), difference.after.unwrap_or_default()) {
