@@ -13,6 +13,16 @@ import { isBytes } from "./bytes.js";
 /** The key of the method that consumes the body of a global `Request` or `Response`, and returns its `Content`. */
 export const TAKE_CONTENT = /* @__PURE__ */ Symbol("takeContent");
 
+/**
+ * @typedef {object} ResponseParts
+ * @property {number} status
+ * @property {[string, string][]} headers Unsorted, without hop-by-hop headers, and without a length that may be stale.
+ * @property {string | Content} body The empty string if there is none. Text may have lone surrogates.
+ */
+
+/** The key of the method that consumes a global `Response`, and returns its `ResponseParts`. */
+export const TAKE_PARTS = /* @__PURE__ */ Symbol("takeParts");
+
 /** @param {Uint8Array[]} chunks */
 export function concatenated(chunks) {
   const whole = new Uint8Array(chunks.reduce((length, chunk) => length + chunk.length, 0));

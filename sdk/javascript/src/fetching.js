@@ -9,13 +9,12 @@ import { withReadAhead } from "./read-ahead.js";
 import { BODY_HEADERS, CREDENTIAL_HEADERS, REDIRECTS_MAX, redirectsToGet } from "./redirects.js";
 import { RequestQueue } from "./request-queue.js";
 import { expectCall } from "./starting.js";
-import { Body } from "./web/body.js";
 import { decompressor } from "./web/compression.js";
 import { responseOfDataUrl } from "./web/data-url.js";
 import { headersOfPairs, pairsOfHeaders } from "./web/headers.js";
 import { plainUrl } from "./web/plain-url.js";
 import { Request } from "./web/request.js";
-import { BODILESS, REDIRECTS, Response, asFetched } from "./web/response.js";
+import { BODILESS, REDIRECTS, asFetched, responseOfParts } from "./web/response.js";
 import { URL } from "./web/url.js";
 
 /** Some servers reject requests without these. Decompression is slow in an interpreter, so none is asked for. */
@@ -94,12 +93,12 @@ function responseOf({ status, headers: pairs, body }, queue, method, signal, err
   if (!hasBody) body.cancel();
   if (!isValid) throw errorOf("HTTP-protocol-error", `${status} is not a valid response status`);
   const headers = headersOfPairs(pairs);
-  if (!hasBody) return new Response(null, { status, headers });
+  if (!hasBody) return responseOfParts(status, pairs, null);
   const format = CONTENT_CODINGS.get(headers.get("content-encoding")?.toLowerCase());
   // They would be wrong in a response that the handler passes on.
   if (format) for (const name of ["content-encoding", "content-length"]) headers.delete(name);
   const source = withReadAhead({ read: () => queue.count(() => body.read()), cancel: () => body.cancel() }, signal);
-  return new Response(new Body(format ? decompressed(source, format, errorOf) : source), { status, headers });
+  return responseOfParts(status, pairs, format ? decompressed(source, format, errorOf) : source);
 }
 
 function decompressed(source, format, errorOf) {

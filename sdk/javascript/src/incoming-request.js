@@ -1,18 +1,23 @@
 // Converts the request of an HTTP component to the global `Request`.
 
-import { Body } from "./web/body.js";
-import { headersOfPairs } from "./web/headers.js";
-import { Request } from "./web/request.js";
+import { firstValue } from "./header-pairs.js";
+import { requestOfParts } from "./web/request.js";
 
-/** @typedef {{ method: string, scheme?: string, authority?: string, target: string, headers: [string, string][] }} IncomingHead */
+/**
+ * @typedef {object} IncomingHead
+ * @property {string} method
+ * @property {string} origin As in "https://example.com".
+ * @property {string} target The path and the query.
+ * @property {import("./web/headers.js").Pairs} headers Validated by the host. The request takes ownership of the list.
+ */
 
 /**
  * @param {IncomingHead} head
- * @param {import("./chunks.js").ChunkSource} content
+ * @param {import("./chunks.js").Content} content
  * @param {string} [redirect] The redirect mode, which applies if the handler forwards the request.
  */
-export function incomingRequest({ method, scheme = "http", authority, target, headers: pairs }, content, redirect) {
-  const headers = headersOfPairs(pairs);
-  const hasBody = method !== "GET" && method !== "HEAD" && headers.get("content-length") !== "0";
-  return new Request(`${scheme}://${authority || "localhost"}${target}`, { method, headers, redirect, body: hasBody ? new Body(content) : null });
+export function incomingRequest(head, content, redirect) {
+  const { method, headers } = head;
+  const hasBody = method !== "GET" && method !== "HEAD" && (content instanceof Uint8Array ? content.length > 0 : firstValue(headers, "content-length") !== "0");
+  return requestOfParts(head.origin + head.target, method, headers, hasBody ? content : null, redirect);
 }

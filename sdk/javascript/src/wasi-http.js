@@ -47,12 +47,14 @@ async function serveRequest(incoming, answer, respond, repliesEarly) {
 function headOf(incoming) {
   const method = incoming.getMethod();
   const scheme = incoming.getScheme();
+  const authority = incoming.getAuthority() ?? undefined;
   return {
     method: method.tag === "other" ? method.val : method.tag.toUpperCase(),
     target: incoming.getPathWithQuery() ?? "/",
     headers: pairsOf(incoming),
     scheme: scheme === null ? undefined : (scheme.val ?? scheme.tag.toLowerCase()),
-    authority: incoming.getAuthority() ?? undefined,
+    authority,
+    origin: `${scheme?.val ?? scheme?.tag.toLowerCase() ?? "http"}://${authority || "localhost"}`,
   };
 }
 

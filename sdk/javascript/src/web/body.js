@@ -1,72 +1,85 @@
 // The body of a `Request` or a `Response`.
 
 import { TAKE_CONTENT, readAll, sourceOf } from "../chunks.js";
+import { firstValue } from "../header-pairs.js";
 import { encode } from "../utf8.js";
 import { Blob, bytesOfBlob } from "./blob.js";
 import { byteStream } from "./byte-stream.js";
-import { decodeLossy, decodeText } from "./decode-text.js";
+import { decodeLossy, decodeText, withoutBom } from "./decode-text.js";
 import { FormData } from "./form.js";
 import { decodeMultipart, encodeMultipart } from "./multipart.js";
 import { ReadableStream } from "./streams.js";
 import { URLSearchParams } from "./url.js";
-import { isObject, viewOf } from "./webidl.js";
+import { isObject, toUsvString, viewOf } from "./webidl.js";
 
 /** @typedef {import("../chunks.js").Content} Content */
 
 const URL_ENCODED = "application/x-www-form-urlencoded";
+/** @type {[string, string]} */
+const TEXT_TYPE = ["content-type", "text/plain;charset=UTF-8"];
 
-/** Creates its stream only when the stream is asked for. */
+/** Encodes its text, and creates its stream, only on demand. Programs never see this object. */
 export class Body {
-  /** @type {Content | ReadableStream<Uint8Array>} */
-  #content;
-  /** Whether the content was taken without a stream. */
-  #isTaken = false;
-
-  /** @param {Content | ReadableStream<Uint8Array>} content */
-  constructor(content) {
-    this.#content = content;
+  /**
+   * @param {string | Content} content Unused once there is a stream.
+   * @param {ReadableStream<Uint8Array>} [stream]
+   */
+  constructor(content, stream) {
+    this.content = content;
+    this.stream = stream;
+    this.isTaken = false;
   }
 
-  get stream() {
-    if (this.#content instanceof ReadableStream) return this.#content;
-    const stream = byteStream(this.#isTaken ? new Uint8Array() : this.#content);
+  toStream() {
+    if (this.stream !== undefined) return this.stream;
+    this.stream = byteStream(this.isTaken ? new Uint8Array() : encoded(this.content));
     // Lock and disturb the stream, as reading through it would have.
-    if (this.#isTaken) stream.getReader().read();
-    return (this.#content = stream);
+    if (this.isTaken) this.stream.getReader().read();
+    return this.stream;
   }
 
   get isUsed() {
     // The standard gives scripts no way to see whether a stream is disturbed.
-    return this.#isTaken || Reflect.get(this.#content, "_disturbed") === true;
+    return this.isTaken || (this.stream !== undefined && Reflect.get(this.stream, "_disturbed") === true);
+  }
+
+  get isEmpty() {
+    return this.stream === undefined && (this.content === "" || (this.content instanceof Uint8Array && this.content.length === 0));
   }
 
   expectUsable() {
     if (this.isUsed) throw new TypeError("the body has already been read");
-    if (this.#content instanceof ReadableStream && this.#content.locked) throw new TypeError("the body is locked to a reader");
+    if (this.stream?.locked) throw new TypeError("the body is locked to a reader");
   }
 
-  /** @returns {Content} */
+  /** @returns {string | Content} */
   take() {
-    this.expectUsable();
-    this.#isTaken = true;
-    return this.#content instanceof ReadableStream ? sourceOf(this.#content) : this.#content;
+    const { stream } = this;
+    if (this.isTaken || stream !== undefined) this.expectUsable();
+    this.isTaken = true;
+    return stream === undefined ? this.content : sourceOf(stream);
   }
 
   /** Moves the content to a new body, and leaves this one used. */
   transfer() {
-    const isStream = this.#content instanceof ReadableStream;
     const content = this.take();
-    return new Body(isStream && !(content instanceof Uint8Array) ? streamOf(content) : content);
+    return this.stream === undefined || isWhole(content) ? new Body(content) : new Body("", streamOf(content));
   }
 
   clone() {
     this.expectUsable();
-    if (this.#content instanceof Uint8Array) return new Body(this.#content);
-    const [own, other] = this.stream.tee();
-    this.#content = own;
-    return new Body(other);
+    if (this.stream === undefined && isWhole(this.content)) return new Body(this.content);
+    const [own, other] = this.toStream().tee();
+    this.stream = own;
+    return new Body("", other);
   }
 }
+
+/** @type {(content: string | Content) => content is string | Uint8Array} */
+const isWhole = (content) => typeof content === "string" || content instanceof Uint8Array;
+
+/** @type {<T>(content: string | T) => Uint8Array | T} */
+const encoded = (content) => (typeof content === "string" ? encode(content) : content);
 
 /**
  * Unlike `byteStream`, this leaves the chunks with their owner.
@@ -89,32 +102,40 @@ function streamOf(source) {
  * iterables.
  *
  * @param {unknown} init
- * @param {import("./headers.js").Headers} headers
+ * @param {import("./headers.js").Pairs} pairs
+ * @param {[string, string]} [textType] The header for text.
+ * @returns {Body}
  */
-export function extractBody(init, headers) {
-  if (init instanceof Body) return init;
-  const { bytes, type } = contentOf(init);
-  if (type && !headers.has("content-type")) headers.set("content-type", type);
-  const body = new Body(bytes);
-  body.expectUsable();
-  return body;
+export function extractBody(init, pairs, textType = TEXT_TYPE) {
+  if (typeof init === "string") {
+    if (pairs.length === 0 || firstValue(pairs, "content-type") === undefined) pairs.push(textType);
+    return new Body(init);
+  }
+  if (init instanceof ReadableStream) {
+    const body = new Body("", init);
+    body.expectUsable();
+    return body;
+  }
+  const whole = wholeContentOf(init);
+  if (whole !== undefined) {
+    if (whole.type && firstValue(pairs, "content-type") === undefined) pairs.push(["content-type", whole.type]);
+    return new Body(whole.content);
+  }
+  if (isObject(init) && Symbol.asyncIterator in init) return new Body("", streamOf(sourceOf(/** @type {AsyncIterable<unknown>} */ (init))));
+  return extractBody(`${init}`, pairs);
 }
 
 /**
  * @param {unknown} init
- * @returns {{ bytes: Uint8Array | ReadableStream<Uint8Array>, type?: string }}
+ * @returns {{ content: string | Uint8Array, type?: string } | undefined}
  */
-function contentOf(init) {
-  if (isObject(init)) {
-    if (init instanceof ReadableStream) return { bytes: init };
-    if (init instanceof Blob) return { bytes: bytesOfBlob(init), type: init.type };
-    if (init instanceof FormData) return encodeMultipart(init);
-    if (init instanceof URLSearchParams) return { bytes: encode(`${init}`), type: `${URL_ENCODED};charset=UTF-8` };
-    const view = viewOf(init);
-    if (view) return { bytes: view.slice() };
-    if (Symbol.asyncIterator in init) return { bytes: streamOf(sourceOf(/** @type {AsyncIterable<unknown>} */ (init))) };
-  }
-  return { bytes: encode(`${init}`), type: "text/plain;charset=UTF-8" };
+function wholeContentOf(init) {
+  const view = viewOf(init);
+  if (view) return { content: view.slice() };
+  if (init instanceof Blob) return { content: bytesOfBlob(init), type: init.type.trim() };
+  if (init instanceof FormData) return encodeMultipart(init);
+  if (init instanceof URLSearchParams) return { content: `${init}`, type: `${URL_ENCODED};charset=UTF-8` };
+  return undefined;
 }
 
 /**
@@ -125,41 +146,50 @@ function contentOf(init) {
  * @param {(message: T) => Body | null} bodyOf
  */
 export function includeBody(Class, bodyOf) {
-  /** @param {T} message */
-  const take = (message) => bodyOf(message)?.take() ?? new Uint8Array();
-
-  /**
-   * @param {(bytes: Uint8Array, type: string) => unknown} convert
-   * @param {boolean} [exposesBytes] Whether the caller gets the bytes. Those that clones may share are then copied.
-   */
-  const reading = (convert, exposesBytes = false) =>
+  /** @param {(content: string | Uint8Array, message: T) => unknown} convert */
+  const reading = (convert) =>
     /** @this {T} */
     async function () {
-      const content = take(this);
-      const bytes = content instanceof Uint8Array ? content : await readAll(content);
-      return convert(exposesBytes && bytes === content ? bytes.slice() : bytes, this.headers.get("content-type") ?? "");
+      const content = bodyOf(this)?.take() ?? "";
+      return convert(isWhole(content) ? content : await readAll(content), this);
     };
+
+  /** @this {T} */
+  async function bytes() {
+    const content = bodyOf(this)?.take() ?? "";
+    if (typeof content === "string") return encode(content);
+    // Clones share their bytes.
+    return content instanceof Uint8Array ? content.slice() : await readAll(content);
+  }
+
+  /** @param {T} message */
+  const typeOf = (message) => message.headers.get("content-type") ?? "";
 
   /** @type {ThisType<T>} */
   const members = {
     get body() {
-      return bodyOf(this)?.stream ?? null;
+      return bodyOf(this)?.toStream() ?? null;
     },
     get bodyUsed() {
       return bodyOf(this)?.isUsed ?? false;
     },
     [TAKE_CONTENT]() {
-      return take(this);
+      return encoded(bodyOf(this)?.take() ?? "");
     },
-    arrayBuffer: reading((bytes) => bytes.buffer, true),
-    bytes: reading((bytes) => bytes, true),
-    blob: reading((bytes, type) => new Blob([bytes], { type: type.replace(/\s*;\s*/g, ";") })),
-    formData: reading(formOf),
-    json: reading((bytes) => JSON.parse(decodeText(bytes))),
-    text: reading(decodeText),
+    async arrayBuffer() {
+      return (await bytes.call(this)).buffer;
+    },
+    bytes,
+    blob: reading((content, message) => new Blob([content], { type: typeOf(message).replace(/\s*;\s*/g, ";") })),
+    formData: reading((content, message) => formOf(encoded(content), typeOf(message))),
+    json: reading((content) => JSON.parse(textOf(content))),
+    text: reading(textOf),
   };
   Object.defineProperties(Class.prototype, Object.getOwnPropertyDescriptors(members));
 }
+
+/** @param {string | Uint8Array} content */
+const textOf = (content) => (typeof content === "string" ? withoutBom(toUsvString(content)) : decodeText(content));
 
 /**
  * @param {Uint8Array} bytes

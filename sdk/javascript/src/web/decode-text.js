@@ -18,7 +18,7 @@ export function decodeLossy(bytes) {
  *
  * @param {Uint8Array} bytes
  */
-export function decodeText(bytes) {
-  const text = decodeLossy(bytes);
-  return text.startsWith("\ufeff") ? text.slice(1) : text;
-}
+export const decodeText = (bytes) => withoutBom(decodeLossy(bytes));
+
+/** @param {string} text */
+export const withoutBom = (text) => (text[0] === "\ufeff" ? text.slice(1) : text);

@@ -1,11 +1,17 @@
 // `Headers`. As on other servers, no names are forbidden.
 
-import { defineInterface, definePairIterable, expectArguments, isObject, toByteString } from "./webidl.js";
+import { allValues, firstValue, removePairs, setPair } from "../header-pairs.js";
+import { memoize } from "./memoize.js";
+import { INTERNAL, defineInterface, definePairIterable, expectArguments, isObject, toByteString } from "./webidl.js";
 
-/** @typedef {[string, string][]} Pairs */
+/** @typedef {[string, string][]} Pairs Names are in lower case. Lists share their pairs, so a pair is never modified. */
 
 /** Matches a header name or a method. */
 export const TOKEN = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
+const PRINTABLE = /^[ -~]*$/;
+/** @type {Pairs} The placeholder until an instance gets its own list. */
+const NO_PAIRS = [];
+const { propertyIsEnumerable } = Object.prototype;
 
 /**
  * Returns the pairs in the order in which they were added, without copying them.
@@ -15,21 +21,21 @@ export const TOKEN = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
 export let pairsOfHeaders;
 
 /**
- * Wraps pairs that the host has validated. Their names are in lower case.
+ * Wraps valid pairs. Changes to the headers modify the list in place.
  *
  * @type {(pairs: Pairs, isImmutable?: boolean) => Headers}
  */
 export let headersOfPairs;
 
-/** @type {(headers: Headers) => Headers} */
-export let cloneHeaders;
-
 /** @type {(headers: Headers) => Pairs} */
 let sortedPairs;
 
+/** @type {(value: object) => value is Headers} */
+let isHeaders;
+
 export class Headers {
   /** @type {Pairs} */
-  #pairs = [];
+  #pairs = NO_PAIRS;
   /** @type {Pairs | undefined} */
   #sorted;
   #isImmutable = false;
@@ -37,32 +43,18 @@ export class Headers {
   static {
     pairsOfHeaders = (headers) => headers.#pairs;
     headersOfPairs = (pairs, isImmutable = false) => {
-      const headers = new Headers();
-      [headers.#pairs, headers.#isImmutable] = [pairs, isImmutable];
+      const headers = new Headers(INTERNAL);
+      headers.#pairs = pairs;
+      headers.#isImmutable = isImmutable;
       return headers;
     };
-    cloneHeaders = (headers) => headersOfPairs([...headers.#pairs], headers.#isImmutable);
-    sortedPairs = (headers) => (headers.#sorted ??= headers.#sort());
+    sortedPairs = (headers) => (headers.#sorted ??= sortAndCombine(headers.#pairs));
+    isHeaders = (value) => #pairs in value;
   }
 
   /** @param {unknown} [init] */
   constructor(init = undefined) {
-    if (init === undefined) return;
-    if (!isObject(init)) throw new TypeError("headers must be an object or a list of pairs");
-    const iterate = Reflect.get(init, Symbol.iterator);
-    if (iterate === undefined || iterate === null) {
-      for (const key of Reflect.ownKeys(init)) {
-        if (Object.getOwnPropertyDescriptor(init, key)?.enumerable) this.#pairs.push([nameOf(key), valueOf(Reflect.get(init, key))]);
-      }
-    } else if (#pairs in init && iterate === Reflect.get(Headers.prototype, "entries")) {
-      this.#pairs = [...init.#pairs];
-    } else {
-      for (const pair of /** @type {Iterable<Iterable<unknown>>} */ (init)) {
-        const items = isObject(pair) ? [...pair] : [];
-        if (items.length !== 2) throw new TypeError("a header must be a pair of a name and a value");
-        this.#pairs.push([nameOf(items[0]), valueOf(items[1])]);
-      }
-    }
+    if (init !== INTERNAL) this.#pairs = init === undefined ? [] : pairsOfInit(init);
   }
 
   /**
@@ -70,29 +62,33 @@ export class Headers {
    * @param {string} value
    */
   append(name, value) {
-    expectArguments(arguments.length, 2);
-    this.#modify().push([nameOf(name), valueOf(value)]);
+    if (value === undefined) expectArguments(arguments.length, 2);
+    const pair = pairOf(name, value);
+    if (this.#isImmutable) throw immutableError();
+    this.#sorted = undefined;
+    this.#pairs.push(pair);
   }
 
   /** @param {string} name */
   delete(name) {
     const key = nameOf(name);
-    this.#pairs = this.#modify().filter(([other]) => other !== key);
+    if (this.#isImmutable) throw immutableError();
+    this.#sorted = undefined;
+    removePairs(this.#pairs, key);
   }
 
   /** @param {string} name */
   get(name) {
-    const values = this.#values(nameOf(name));
-    return values.length > 0 ? values.join(", ") : null;
+    return combinedValue(this.#pairs, nameOf(name));
   }
 
   getSetCookie() {
-    return this.#values("set-cookie");
+    return allValues(this.#pairs, "set-cookie");
   }
 
   /** @param {string} name */
   has(name) {
-    return this.#values(nameOf(name)).length > 0;
+    return firstValue(this.#pairs, nameOf(name)) !== undefined;
   }
 
   /**
@@ -100,50 +96,98 @@ export class Headers {
    * @param {string} value
    */
   set(name, value) {
-    expectArguments(arguments.length, 2);
-    const [key, text] = [nameOf(name), valueOf(value)];
-    const first = this.#modify().findIndex(([other]) => other === key);
-    if (first >= 0) this.#pairs = this.#pairs.filter(([other]) => other !== key);
-    this.#pairs.splice(first < 0 ? this.#pairs.length : first, 0, [key, text]);
-  }
-
-  #modify() {
-    if (this.#isImmutable) throw new TypeError("these headers are immutable");
+    if (value === undefined) expectArguments(arguments.length, 2);
+    const pair = pairOf(name, value);
+    if (this.#isImmutable) throw immutableError();
     this.#sorted = undefined;
-    return this.#pairs;
+    setPair(this.#pairs, pair);
   }
-
-  /** @param {string} key */
-  #values(key) {
-    return this.#pairs.filter(([name]) => name === key).map(([, value]) => value);
-  }
-
-  /**
-   * Sorts by name, and combines the values of each name except for cookies.
-   *
-   * @returns {Pairs}
-   */
-  #sort() {
-    return [...new Set(this.#pairs.map(([name]) => name))].sort().flatMap((name) => {
-      const values = this.#values(name);
-      return (name === "set-cookie" ? values : [values.join(", ")]).map((value) => /** @type {[string, string]} */ ([name, value]));
-    });
-  }
-}
-
-/** @param {unknown} name */
-function nameOf(name) {
-  const text = `${name}`;
-  if (!TOKEN.test(text)) throw new TypeError(`${JSON.stringify(text)} is not a valid header name`);
-  return text.toLowerCase();
-}
-
-/** @param {unknown} value */
-function valueOf(value) {
-  const text = toByteString(value).replace(/^[\t\n\r ]+|[\t\n\r ]+$/g, "");
-  if (/[\0\r\n]/.test(text)) throw new TypeError("a header value must not contain a line break or a NUL");
-  return text;
 }
 
 defineInterface(Headers, "Headers");
 definePairIterable(Headers, "Headers", sortedPairs);
+
+const OWN_ITERATOR = Reflect.get(Headers.prototype, Symbol.iterator);
+
+const immutableError = () => new TypeError("these headers are immutable");
+
+/**
+ * Converts a `HeadersInit` to a new list.
+ *
+ * @param {any} init
+ * @returns {Pairs}
+ */
+export function pairsOfInit(init) {
+  if (typeof init !== "object" ? typeof init !== "function" : init === null) throw new TypeError("headers must be an object or a list of pairs");
+  const iterate = init[Symbol.iterator];
+  if (iterate === OWN_ITERATOR && isHeaders(init)) return pairsOfHeaders(init).slice();
+  const pairs = [];
+  if (iterate === undefined || iterate === null) {
+    const keys = Reflect.ownKeys(init);
+    for (let index = 0, key; (key = keys[index]) !== undefined; index++) {
+      if (!propertyIsEnumerable.call(init, key)) continue;
+      const name = nameOf(key);
+      pairs.push(validatedPair(name, init[key]));
+    }
+    return pairs;
+  }
+  for (const pair of init) {
+    const items = Array.isArray(pair) || !isObject(pair) ? pair : [.../** @type {Iterable<unknown>} */ (pair)];
+    if (!Array.isArray(items) || items.length !== 2) throw new TypeError("a header must be a pair of a name and a value");
+    pairs.push(pairOf(items[0], items[1]));
+  }
+  return pairs;
+}
+
+/**
+ * Returns the values of a name, joined by commas, or null.
+ *
+ * @param {Pairs} pairs
+ * @param {string} name
+ */
+export function combinedValue(pairs, name) {
+  let value = null;
+  for (let index = 0, pair; (pair = pairs[index]); index++) {
+    if (pair[0] === name) value = value === null ? pair[1] : `${value}, ${pair[1]}`;
+  }
+  return value;
+}
+
+/**
+ * Sorts by name, and combines the values of each name except for cookies.
+ *
+ * @param {Pairs} pairs
+ */
+function sortAndCombine(pairs) {
+  const sorted = pairs.slice().sort((one, other) => (one[0] < other[0] ? -1 : Number(one[0] > other[0])));
+  /** @type {Pairs} */
+  const combined = [];
+  for (let index = 0, pair, last; (pair = sorted[index]); index++) {
+    if (last?.[0] === pair[0] && pair[0] !== "set-cookie") combined[combined.length - 1] = [pair[0], `${last[1]}, ${pair[1]}`];
+    else combined.push(pair);
+    last = combined[combined.length - 1];
+  }
+  return combined;
+}
+
+const nameOf = memoize((name) => {
+  if (!TOKEN.test(name)) throw new TypeError(`${JSON.stringify(name)} is not a valid header name`);
+  return name.toLowerCase();
+});
+
+/** @param {string} text */
+function valueOf(text) {
+  if (PRINTABLE.test(text)) return text.trim();
+  const value = toByteString(text).replace(/^[\t\n\r ]+|(?<![\t\n\r ])[\t\n\r ]+$/g, "");
+  if (/[\0\r\n]/.test(value)) throw new TypeError("a header value must not contain a line break or a NUL");
+  return value;
+}
+
+/** Nearly every message has a content type, and a program uses few. */
+const contentTypePair = memoize((text) => /** @type {[string, string]} */ (["content-type", valueOf(text)]));
+
+/** @type {(name: string, value: unknown) => [string, string]} */
+const validatedPair = (name, value) => (name === "content-type" ? contentTypePair(value) : [name, valueOf(`${value}`)]);
+
+/** @type {(name: unknown, value: unknown) => [string, string]} */
+const pairOf = (name, value) => validatedPair(nameOf(name), value);

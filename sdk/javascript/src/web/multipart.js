@@ -30,7 +30,7 @@ export function encodeMultipart(form) {
     const type = value.type || "application/octet-stream";
     return [encode(`${head}; filename="${escaped(value.name)}"\r\nContent-Type: ${type}\r\n\r\n`), bytesOfBlob(value), CRLF];
   });
-  return { bytes: concatenated([...parts, encode(`--${boundary}--\r\n`)]), type: `multipart/form-data; boundary=${boundary}` };
+  return { content: concatenated([...parts, encode(`--${boundary}--\r\n`)]), type: `multipart/form-data; boundary=${boundary}` };
 }
 
 /**

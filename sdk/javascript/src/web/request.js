@@ -1,13 +1,27 @@
 // The global `Request`.
 
 import { AbortSignal } from "./abort.js";
-import { extractBody, includeBody } from "./body.js";
-import { Headers, TOKEN } from "./headers.js";
+import { Body, extractBody, includeBody } from "./body.js";
+import { TOKEN, headersOfPairs, pairsOfInit } from "./headers.js";
+import { memoize } from "./memoize.js";
 import { plainUrl } from "./plain-url.js";
 import { URL } from "./url.js";
-import { defineInterface, expectArguments, toDictionary, toEnum } from "./webidl.js";
+import { INTERNAL, defineInterface, toDictionary, toEnum } from "./webidl.js";
 
-/** @typedef {import("./body.js").Body} Body */
+/** @import { Content } from "../chunks.js" */
+/** @import { Headers, Pairs } from "./headers.js" */
+/** @typedef {Readonly<Record<string, unknown>> & { signal?: AbortSignal | undefined }} Options Only those that were given. */
+
+/**
+ * @typedef {object} RequestParts
+ * @property {string} url
+ * @property {string} method
+ * @property {Pairs} headers The request's own list.
+ * @property {Body | null} body Its method `take` consumes it, and returns text or a `Content`.
+ * @property {string} redirect
+ * @property {AbortSignal | undefined} signal Undefined if nothing can abort the request.
+ * @property {unknown} cf
+ */
 
 /** The options that have a fixed set of values, with the default first. Only `cache` and `redirect` have an effect on a server. */
 const ENUMS = Object.entries({
@@ -41,34 +55,63 @@ const DEFAULTS = {
   referrer: "about:client",
 };
 
+/** @type {Options} */
+const NO_OPTIONS = {};
+/** @type {Options} */
+const MANUAL_REDIRECT = { redirect: "manual" };
+/** @type {Pairs} The placeholder until an instance gets its own list. */
+const NO_PAIRS = [];
+
 /** @type {(request: Request) => Body | null} */
 let bodyOf;
 /** @type {(request: Request) => unknown} Returns the option `cf`, which only Cloudflare's API exposes. */
 export let cfOf;
+/** @type {(request: Request) => RequestParts} Does not consume the body. */
+export let partsOfRequest;
+
+/**
+ * Creates a request from valid parts, and takes ownership of them. The URL is normalized when it is first read.
+ *
+ * @type {(url: string, method: string, pairs: Pairs, content: string | Content | null, redirect?: string, cf?: unknown) => Request}
+ */
+export let requestOfParts;
 
 export class Request {
-  /** @type {string} */
-  #url;
-  /** @type {string} */
-  #method;
-  /** @type {Headers} */
-  #headers;
+  #url = "";
+  #isNormalized = false;
+  #method = "GET";
+  #pairs = NO_PAIRS;
   /** @type {Body | null} */
   #body = null;
-  /** @type {Record<string, unknown>} */
-  #options;
+  #options = NO_OPTIONS;
+  /** @type {Headers | undefined} */
+  #headers;
   /** @type {AbortSignal | undefined} */
   #signal;
 
   static {
     bodyOf = (request) => request.#body;
     cfOf = (request) => request.#options.cf;
-    for (const name of Object.keys(DEFAULTS).filter((name) => name !== "priority")) {
+    partsOfRequest = (request) => {
+      const { redirect = "follow", signal, cf } = request.#options;
+      return { url: request.url, method: request.#method, headers: request.#pairs, body: request.#body, redirect: /** @type {string} */ (redirect), signal, cf };
+    };
+    requestOfParts = (url, method, pairs, content, redirect, cf) => {
+      const request = new Request(INTERNAL);
+      request.#url = url;
+      request.#method = method;
+      request.#pairs = pairs;
+      if (content !== null) request.#body = new Body(content);
+      if (redirect === "manual" && cf === undefined) request.#options = MANUAL_REDIRECT;
+      else if (redirect !== undefined || cf !== undefined) request.#options = { redirect, cf };
+      return request;
+    };
+    for (const [name, fallback] of Object.entries(DEFAULTS).filter(([name]) => name !== "priority")) {
       Object.defineProperty(this.prototype, name, {
         configurable: true,
         /** @this {Request} */
         get() {
-          return this.#options[name];
+          return this.#options[name] ?? fallback;
         },
       });
     }
@@ -79,25 +122,29 @@ export class Request {
    * @param {Record<string, unknown>} [options]
    */
   constructor(input, options = undefined) {
-    expectArguments(arguments.length, 1);
+    if (input === INTERNAL) return;
     const init = toDictionary(options);
     const other = input instanceof Request ? input : undefined;
     this.#url = other ? other.#url : urlOf(input);
-    this.#options = optionsOf(init, other ? other.#options : DEFAULTS);
-    this.#method = init.method === undefined ? (other ? other.#method : "GET") : methodOf(init.method);
-    if (this.#options.mode === "no-cors" && !/^(GET|HEAD|POST)$/.test(this.#method)) throw new TypeError(`no-cors does not allow ${this.#method}`);
-    this.#headers = new Headers(init.headers === undefined && other ? other.#headers : init.headers);
-    const signal = init.signal === undefined && other ? other.#signal : init.signal;
-    if (signal !== undefined && signal !== null) {
-      if (!(signal instanceof AbortSignal)) throw new TypeError("signal must be an AbortSignal");
-      this.#signal = AbortSignal.any([signal]);
-    }
-    const [given, inherited] = [init.body ?? null, other ? other.#body : null];
-    if ((given ?? inherited) !== null && /^(GET|HEAD)$/.test(this.#method)) throw new TypeError(`a ${this.#method} request cannot have a body`);
-    this.#body = given === null ? (inherited?.transfer() ?? null) : extractBody(given, this.#headers);
+    this.#isNormalized = other ? other.#isNormalized : true;
+    if (other) this.#options = other.#options;
+    if (options !== undefined) this.#options = optionsOf(init, this.#options);
+    const method = init.method === undefined ? (other ? other.#method : "GET") : methodOf(init.method);
+    if (this.#options.mode === "no-cors" && !/^(GET|HEAD|POST)$/.test(method)) throw new TypeError(`no-cors does not allow ${method}`);
+    this.#method = method;
+    const { headers, body = null } = init;
+    this.#pairs = headers === undefined ? (other ? other.#pairs.slice() : []) : pairsOfInit(headers);
+    const inherited = other ? other.#body : null;
+    if (body === null && inherited === null) return;
+    if (method === "GET" || method === "HEAD") throw new TypeError(`a ${method} request cannot have a body`);
+    this.#body = body === null ? /** @type {Body} */ (inherited).transfer() : extractBody(body, this.#pairs);
   }
 
   get url() {
+    if (!this.#isNormalized) {
+      this.#url = urlOf(this.#url);
+      this.#isNormalized = true;
+    }
     return this.#url;
   }
 
@@ -106,15 +153,20 @@ export class Request {
   }
 
   get headers() {
-    return this.#headers;
+    return (this.#headers ??= headersOfPairs(this.#pairs));
   }
 
   get signal() {
-    return (this.#signal ??= AbortSignal.any([]));
+    const source = this.#options.signal;
+    return (this.#signal ??= source === undefined ? new AbortSignal(INTERNAL) : AbortSignal.any([source]));
   }
 
   clone() {
-    return new Request(this, { body: this.#body?.clone() });
+    const copy = requestOfParts(this.#url, this.#method, this.#pairs.slice(), null);
+    copy.#isNormalized = this.#isNormalized;
+    copy.#options = this.#options;
+    copy.#body = this.#body?.clone() ?? null;
+    return copy;
   }
 }
 
@@ -128,21 +180,29 @@ function urlOf(input) {
   return url.href;
 }
 
-/** @param {unknown} given */
-function methodOf(given) {
-  const method = `${given}`;
+const methodOf = memoize((method) => {
   if (!TOKEN.test(method) || /^(connect|trace|track)$/i.test(method)) throw new TypeError(`${JSON.stringify(method)} is not an allowed method`);
   // The standard leaves out PATCH, but servers accept it only in upper case.
   return /^(delete|get|head|options|patch|post|put)$/i.test(method) ? method.toUpperCase() : method;
-}
+});
 
 /**
  * @param {Record<string, unknown>} init
- * @param {Record<string, unknown>} inherited
+ * @param {Options} inherited
+ * @returns {Options}
  */
 function optionsOf(init, inherited) {
-  const options = { ...inherited };
-  for (const [name, cases] of ENUMS) if (init[name] !== undefined) options[name] = toEnum(name, init[name], cases);
+  /** @type {Record<string, unknown>} */
+  const options = inherited === NO_OPTIONS ? {} : { ...inherited };
+  for (let index = 0, entry; (entry = ENUMS[index]); index++) {
+    const value = init[entry[0]];
+    if (value !== undefined) options[entry[0]] = toEnum(entry[0], value, entry[1]);
+  }
+  const { signal } = init;
+  if (signal !== undefined) {
+    if (signal !== null && !(signal instanceof AbortSignal)) throw new TypeError("signal must be an AbortSignal");
+    options.signal = signal ?? undefined;
+  }
   if (init.window !== undefined && init.window !== null) throw new TypeError("window must be null");
   if (init.cf !== undefined) options.cf = init.cf;
   if (init.integrity !== undefined) options.integrity = `${init.integrity}`;

@@ -1,19 +1,37 @@
 // The global `Response`.
 
-import { encode } from "../utf8.js";
+import { TAKE_PARTS } from "../chunks.js";
+import { HOP_BY_HOP } from "../header-pairs.js";
 import { Body, extractBody, includeBody } from "./body.js";
-import { Headers, cloneHeaders, headersOfPairs } from "./headers.js";
+import { headersOfPairs, pairsOfInit } from "./headers.js";
 import { URL } from "./url.js";
-import { defineInterface, toByteString, toDictionary } from "./webidl.js";
+import { defineInterface, toDictionary } from "./webidl.js";
 
+/** @import { Content, ResponseParts } from "../chunks.js" */
+/** @import { Headers, Pairs } from "./headers.js" */
+/** @typedef {Readonly<{ statusText: string, type: string, url: string, redirected: boolean, isImmutable: boolean }>} Details */
 /** @typedef {{ status?: unknown, statusText?: unknown, headers?: unknown }} ResponseInit */
 
 /** Statuses whose responses have no body. */
 export const BODILESS = [204, 205, 304];
 export const REDIRECTS = [301, 302, 303, 307, 308];
 
+/** @type {Details} The properties that few responses change. */
+const DEFAULT_DETAILS = { statusText: "", type: "default", url: "", redirected: false, isImmutable: false };
+/** @type {[string, string]} */
+const JSON_TYPE = ["content-type", "application/json"];
+/** The headers that `TAKE_PARTS` may remove. */
+const TRANSPORT_HEADERS = new Set([...HOP_BY_HOP, "content-length"]);
+
 /** @type {(response: Response) => Body | null} */
 let bodyOf;
+
+/**
+ * Creates a response from valid parts, and takes ownership of them.
+ *
+ * @type {(status: number, pairs: Pairs, content: string | Content | null, statusText?: string) => Response}
+ */
+export let responseOfParts;
 
 /**
  * Marks a response as the result of `fetch`.
@@ -23,16 +41,27 @@ let bodyOf;
 export let asFetched;
 
 export class Response {
-  #head = { status: 200, statusText: "", type: "default", url: "", redirected: false };
-  /** @type {Headers} */
-  #headers;
+  #status = 200;
+  /** @type {Pairs} */
+  #pairs;
   /** @type {Body | null} */
   #body = null;
+  #details = DEFAULT_DETAILS;
+  /** @type {Headers | undefined} */
+  #headers;
 
   static {
     bodyOf = (response) => response.#body;
+    responseOfParts = (status, pairs, content, statusText) => {
+      const response = new Response();
+      response.#status = status;
+      response.#pairs = pairs;
+      if (content !== null) response.#body = new Body(content);
+      if (statusText) response.#details = { ...DEFAULT_DETAILS, statusText };
+      return response;
+    };
     asFetched = (response, url, redirected) => {
-      Object.assign(response.#head, { type: "basic", url, redirected });
+      response.#details = { statusText: response.#details.statusText, type: "basic", url, redirected, isImmutable: false };
       return response;
     };
   }
@@ -42,22 +71,21 @@ export class Response {
    * @param {ResponseInit} [init]
    */
   constructor(body = null, init = undefined) {
-    const { headers, status: given = 200, statusText = "" } = toDictionary(init);
-    const status = Number(given) & 0xffff;
-    if (status < 200 || status > 599) throw new RangeError(`${given} is not a valid response status`);
-    this.#head.status = status;
-    this.#head.statusText = toByteString(statusText);
-    if (/[^\t -~\x80-\xff]/.test(this.#head.statusText)) throw new TypeError("statusText must not contain control characters");
-    this.#headers = new Headers(headers);
-    if (body === null) return;
-    if (BODILESS.includes(status)) throw new TypeError(`a ${status} response cannot have a body`);
-    this.#body = extractBody(body, this.#headers);
+    if (init === undefined) {
+      this.#pairs = [];
+      if (body !== null) this.#body = extractBody(body, this.#pairs);
+      return;
+    }
+    const { headers, status, statusText } = toDictionary(init);
+    if (status !== undefined && status !== 200) this.#status = statusOf(status);
+    if (statusText !== undefined && statusText !== "") this.#details = { ...DEFAULT_DETAILS, statusText: statusTextOf(statusText) };
+    this.#pairs = headers === undefined ? [] : pairsOfInit(headers);
+    if (body !== null) this.#body = allowedBody(extractBody(body, this.#pairs), this.#status);
   }
 
   static error() {
-    const response = new Response();
-    Object.assign(response.#head, { status: 0, type: "error" });
-    response.#headers = headersOfPairs([], true);
+    const response = responseOfParts(0, [], null);
+    response.#details = { ...DEFAULT_DETAILS, type: "error", isImmutable: true };
     return response;
   }
 
@@ -66,10 +94,11 @@ export class Response {
    * @param {ResponseInit} [init]
    */
   static json(value, init = undefined) {
-    const text = JSON.stringify(value);
+    // The standard rejects `undefined`, but programs for workerd pass it.
+    const text = value === undefined ? "undefined" : JSON.stringify(value);
     if (text === undefined) throw new TypeError(`${typeof value} cannot be serialized as JSON`);
-    const response = new Response(new Body(encode(text)), init);
-    if (!response.#headers.has("content-type")) response.#headers.set("content-type", "application/json");
+    const response = new Response(null, init);
+    response.#body = allowedBody(extractBody(text, response.#pairs, JSON_TYPE), response.#status);
     return response;
   }
 
@@ -77,46 +106,94 @@ export class Response {
   static redirect(url, status = 302) {
     const location = /^\/[!-~]*$/.test(`${url}`) ? `${url}` : new URL(`${url}`).href;
     if (!REDIRECTS.includes(Number(status))) throw new RangeError(`${status} is not a redirect status`);
-    const response = new Response(null, { status });
-    response.#headers = headersOfPairs([["location", location]], true);
+    const response = responseOfParts(Number(status), [["location", location]], null);
+    response.#details = { ...DEFAULT_DETAILS, isImmutable: true };
     return response;
   }
 
   get type() {
-    return this.#head.type;
+    return this.#details.type;
   }
 
   get url() {
-    return this.#head.url;
+    return this.#details.url;
   }
 
   get redirected() {
-    return this.#head.redirected;
+    return this.#details.redirected;
   }
 
   get status() {
-    return this.#head.status;
+    return this.#status;
   }
 
   get ok() {
-    return this.#head.status >= 200 && this.#head.status < 300;
+    return this.#status >= 200 && this.#status < 300;
   }
 
   get statusText() {
-    return this.#head.statusText;
+    return this.#details.statusText;
   }
 
   get headers() {
-    return this.#headers;
+    return (this.#headers ??= headersOfPairs(this.#pairs, this.#details.isImmutable));
   }
 
   clone() {
-    const copy = new Response();
+    const copy = responseOfParts(this.#status, this.#pairs.slice(), null);
     copy.#body = this.#body?.clone() ?? null;
-    copy.#head = { ...this.#head };
-    copy.#headers = cloneHeaders(this.#headers);
+    copy.#details = this.#details;
     return copy;
   }
+
+  /** @returns {ResponseParts} */
+  [TAKE_PARTS]() {
+    const content = this.#body === null ? null : this.#body.take();
+    const pairs = this.#pairs;
+    /** @type {Pairs} */
+    const headers = [];
+    for (let index = 0, pair; (pair = pairs[index]); index++) {
+      if (!TRANSPORT_HEADERS.has(pair[0]) || (pair[0] === "content-length" && keepsLength(pair[1], content))) headers.push(pair);
+    }
+    return { status: this.#status, headers, body: content ?? "" };
+  }
+}
+
+/** @param {unknown} given */
+function statusOf(given) {
+  const status = Number(given) & 0xffff;
+  if (status < 200 || status > 599) throw new RangeError(`${given} is not a valid response status`);
+  return status;
+}
+
+/** @param {unknown} given */
+function statusTextOf(given) {
+  const text = `${given}`;
+  if (/[^\t -~\x80-\xff]/.test(text)) throw new TypeError("statusText must be Latin-1 without control characters");
+  return text;
+}
+
+/**
+ * As on workerd, a status that allows no body accepts an empty one.
+ *
+ * @param {Body} body
+ * @param {number} status
+ */
+function allowedBody(body, status) {
+  if (status === 200 || !BODILESS.includes(status)) return body;
+  if (!body.isEmpty) throw new TypeError(`a ${status} response cannot have a body`);
+  return null;
+}
+
+/**
+ * A `content-length` that was copied from another response may be wrong. It is needed only for a stream, and where the
+ * body is omitted, as in a response to HEAD.
+ *
+ * @param {string} length
+ * @param {string | Content | null} content
+ */
+function keepsLength(length, content) {
+  return content instanceof Uint8Array ? length === `${content.length}` : typeof content !== "string";
 }
 
 includeBody(Response, bodyOf);
