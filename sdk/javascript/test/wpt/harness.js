@@ -6,6 +6,8 @@ import { json, serve } from "@shardloom/guest";
 // Adds the legacy multi-byte encodings to `TextDecoder`.
 import "@exodus/bytes/encoding.js";
 
+import { currentCall } from "../../src/call.js";
+
 /** The tests arrive at run time, so the build cannot see which globals they use. */
 export const GLOBALS = [
   [self, console, navigator, reportError, Event, CustomEvent, performance, setTimeout, AbortController, structuredClone, MessageChannel],
@@ -32,6 +34,8 @@ class FileReader extends EventTarget {
 /** Each call gets `{ harness, scripts, resources, title, timeout }`, and returns one result for each subtest. */
 export const handler = serve(async (request) => {
   const { harness, scripts, resources, title, timeout } = request.json();
+  // The tests leave timeouts and unhandled rejections behind, which would fail the call.
+  currentCall().isStrict = false;
   const send = fetch;
   Object.assign(globalThis, {
     GLOBAL: { isWindow: () => false, isWorker: () => false, isShadowRealm: () => false },
