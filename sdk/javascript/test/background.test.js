@@ -8,7 +8,7 @@ import { TextStream } from "@shardloom/guest/stream";
 
 import { TextAssembler } from "../../client-javascript/text-assembler.js";
 import { world } from "../testing/world.js";
-import { randomOf } from "./workflow/runs.js";
+import { randomOf } from "./random.js";
 
 const API = "https://api.example.com/";
 const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));

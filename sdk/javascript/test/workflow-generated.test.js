@@ -7,7 +7,8 @@ import { it } from "node:test";
 import { Invalid } from "@shardloom/guest";
 
 import { world } from "../testing/world.js";
-import { ownState, randomOf, workflowOf } from "./workflow/runs.js";
+import { randomOf } from "./random.js";
+import { ownState, workflowOf } from "./workflow/runs.js";
 
 const SEEDS = process.env.WORKFLOW_SEED ? [Number(process.env.WORKFLOW_SEED)] : Array.from({ length: 50 }, (_, index) => index + 1);
 const NAMES = ["do a", "do a", "do b", "do c", "sleep a", "wait a", "wait b"];

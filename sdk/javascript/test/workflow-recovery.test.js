@@ -6,7 +6,8 @@ import { beforeEach, describe, it } from "node:test";
 import { Conflict, Invalid, NotFound } from "@shardloom/guest";
 
 import { world } from "../testing/world.js";
-import { assertStalled, outline, randomOf, started, workflowOf } from "./workflow/runs.js";
+import { randomOf } from "./random.js";
+import { assertStalled, outline, started, workflowOf } from "./workflow/runs.js";
 
 const reject = (error) => Promise.reject(error);
 

@@ -1,7 +1,7 @@
 // `setTimeout` and `setInterval`. A timeout belongs to the call that set it, and is cancelled when that call ends. One that
 // is unreferenced, or that top-level code has set, continues as housekeeping instead. `class/background.js` keeps others.
 
-import { currentCall, startWait } from "../call.js";
+import { currentCall } from "../call.js";
 import { ownCallerPlace } from "../caller-place.js";
 import { elapsed } from "../clock.js";
 import { context, owningCall } from "../context.js";
@@ -9,18 +9,14 @@ import { forget, keep } from "../housekeeping.js";
 import { noteUncaught } from "../rejections.js";
 import { isStarting, noteAtBuild } from "../starting.js";
 import { reportError } from "./report-error.js";
+import { TimeoutQueue } from "./timeout-queue.js";
 
 /** @typedef {import("../call.js").Call} Call */
-/** @typedef {{ timeout: Timeout, cancel(): void }} Wait */
 
 /** @type {Map<number, Timeout>} */
 const active = new Map();
 
-/**
- * The waiting timeouts of each call, earliest first.
- *
- * @type {WeakMap<Call, Timeout[]>}
- */
+/** @type {WeakMap<Call, TimeoutQueue<Timeout>>} */
 const queues = new WeakMap();
 
 let lastId = 0;
@@ -30,7 +26,7 @@ let lastId = 0;
  *
  * @param {Call} call
  */
-export const pendingTimeouts = (call) => queueOf(call).filter((timeout) => timeout.hasRef() && !timeout.isDeadline);
+export const pendingTimeouts = (call) => queues.get(call)?.sorted().filter((timeout) => timeout.hasRef() && !timeout.isDeadline) ?? [];
 
 function ownerOfNewTimeout() {
   // Housekeeping can resolve a promise that a running call awaits.
@@ -43,8 +39,9 @@ export class Timeout {
   id = ++lastId;
   /** @type {Call | undefined} Undefined in top-level code and in housekeeping. */
   call = ownerOfNewTimeout();
-  /** @type {Wait | undefined} Undefined while the callback runs, and in housekeeping. */
-  wait;
+  /** The position in the call's queue. It is -1 while the callback runs, and in housekeeping. */
+  position = -1;
+  sequence = 0;
   due = 0;
   #isDeadline = false;
   #frame = context.current;
@@ -83,7 +80,7 @@ export class Timeout {
     this.call = this.call?.series?.latest ?? this.call;
     if (this.call === undefined || this.call.hasEnded) return this.outliveCall();
     active.set(this.id, this);
-    schedule(this, this.call);
+    queueOf(this.call).add(this);
   }
 
   #stop() {
@@ -91,12 +88,7 @@ export class Timeout {
     this.#parkedIn?.delete(this);
     if (this.#isKept) forget(this);
     this.#isKept = false;
-    const { wait, call } = this;
-    if (wait === undefined || call === undefined) return;
-    this.wait = undefined;
-    const queue = queueOf(call);
-    queue.splice(queue.indexOf(this), 1);
-    wait.cancel();
+    if (this.position >= 0) queueOf(/** @type {Call} */ (this.call)).remove(this);
   }
 
   /** Whether cancellation is the normal outcome, and needs no warning. */
@@ -195,50 +187,13 @@ export class Timeout {
 function queueOf(call) {
   const existing = queues.get(call);
   if (existing) return existing;
-  /** @type {Timeout[]} */
-  const queue = [];
+  /** @type {TimeoutQueue<Timeout>} */
+  const queue = new TimeoutQueue(call);
   queues.set(call, queue);
   call.defer(() => {
-    for (const timeout of [...queue]) timeout.outliveCall();
+    for (const timeout of queue.sorted()) timeout.outliveCall();
   });
   return queue;
-}
-
-/**
- * Each timeout has a wait of its own, so that the microtask queue is emptied between any two callbacks.
- *
- * @param {Timeout} timeout
- * @param {Call} call
- */
-function schedule(timeout, call) {
-  const queue = queueOf(call);
-  let index = queue.length;
-  while ((queue[index - 1]?.due ?? -Infinity) > timeout.due) index--;
-  queue.splice(index, 0, timeout);
-
-  const operation = startWait(BigInt(Math.max(timeout.delay, 1)) * 1_000_000n);
-  /** @type {Wait} */
-  const wait = { timeout, cancel: () => operation.cancel?.() };
-  timeout.wait = wait;
-  // A cancelled wait rejects, unless it has just completed.
-  const onDone = () => wait.timeout.wait === wait && fireEarliest(queue, wait);
-  call.wait(operation).then(onDone, onDone);
-}
-
-/**
- * The host reports waits that end together in any order. The earliest timeout therefore takes the completed wait,
- * and gives its own to the timeout that had it.
- *
- * @param {Timeout[]} queue
- * @param {Wait} completed
- */
-function fireEarliest(queue, completed) {
-  const earliest = queue.shift();
-  if (earliest?.wait === undefined) return;
-  earliest.wait.timeout = completed.timeout;
-  completed.timeout.wait = earliest.wait;
-  earliest.wait = undefined;
-  earliest.fire();
 }
 
 /** @type {(callback: Function, delay?: number, ...values: unknown[]) => Timeout} */

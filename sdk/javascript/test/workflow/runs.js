@@ -45,14 +45,3 @@ export async function assertStalled(run, code, pattern = /./) {
   assert.deepEqual([stall?.code, stalled, deadLetter], [code, true, true], stall?.message ?? error);
   assert.match(stall.message, pattern);
 }
-
-/** Mulberry32. */
-export function randomOf(seed) {
-  const next = () => {
-    seed = (seed + 0x6d2b79f5) | 0;
-    let bits = Math.imul(seed ^ (seed >>> 15), 1 | seed);
-    bits = (bits + Math.imul(bits ^ (bits >>> 7), 61 | bits)) ^ bits;
-    return ((bits ^ (bits >>> 14)) >>> 0) / 2 ** 32;
-  };
-  return { chance: (probability) => next() < probability, pick: (list) => list[Math.floor(next() * list.length)] };
-}
