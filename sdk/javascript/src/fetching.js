@@ -4,25 +4,25 @@ import { currentCall } from "./call.js";
 import { TAKE_CONTENT } from "./chunks.js";
 import { exchange } from "./exchange.js";
 import { FetchError } from "./fetch-error.js";
-import { HOP_BY_HOP } from "./header-pairs.js";
+import { HOP_BY_HOP, firstValue, removePairs } from "./header-pairs.js";
 import { withReadAhead } from "./read-ahead.js";
 import { BODY_HEADERS, CREDENTIAL_HEADERS, REDIRECTS_MAX, redirectsToGet } from "./redirects.js";
 import { RequestQueue } from "./request-queue.js";
 import { expectCall } from "./starting.js";
-import { decompressor } from "./web/compression.js";
+import { decodeContent, limitAcceptedCodings } from "./web/content-coding.js";
 import { responseOfDataUrl } from "./web/data-url.js";
-import { headersOfPairs, pairsOfHeaders } from "./web/headers.js";
-import { plainUrl } from "./web/plain-url.js";
-import { Request } from "./web/request.js";
+import { Request, partsOfRequest } from "./web/request.js";
 import { BODILESS, REDIRECTS, asFetched, responseOfParts } from "./web/response.js";
 import { URL } from "./web/url.js";
 
-/** Some servers reject requests without these. Decompression is slow in an interpreter, so none is asked for. */
-const DEFAULT_HEADERS = [["accept", "*/*"], ["accept-encoding", "identity"], ["user-agent", "shardloom"]];
+/** Some servers reject requests without these. */
+const DEFAULT_HEADERS = [["accept", "*/*"], ["user-agent", "shardloom"]];
 const NO_CACHE = [["cache-control", "no-cache"], ["pragma", "no-cache"]];
 /** The headers that the standard adds for each `cache` mode. */
 const CACHE_HEADERS = { "no-store": NO_CACHE, reload: NO_CACHE, "no-cache": [["cache-control", "max-age=0"]] };
-const CONTENT_CODINGS = new Map([["gzip", "gzip"], ["x-gzip", "gzip"], ["deflate", "deflate"]]);
+const HOST_HEADERS = new Set(HOP_BY_HOP);
+/** Stands in where the caller gave no signal. */
+const NEVER_ABORTED = { throwIfAborted() {}, addEventListener() {} };
 
 export function fetch(input, init = undefined) {
   expectCall("requests can be sent");
@@ -33,13 +33,15 @@ export function fetch(input, init = undefined) {
 
 async function fetched(call, input, init, stack) {
   const request = new Request(input, init);
-  const { headers, signal } = request;
+  const parts = partsOfRequest(request);
+  const signal = parts.signal === undefined ? NEVER_ABORTED : request.signal;
   if (request.integrity !== "") throw new TypeError("fetch does not support the option `integrity`");
   signal.throwIfAborted();
   if (request.url.startsWith("data:")) return asFetched(responseOfDataUrl(request.url), request.url, false);
-  for (const [name, value] of DEFAULT_HEADERS.concat(CACHE_HEADERS[request.cache] ?? [])) if (!headers.has(name)) headers.set(name, value);
-  for (const name of HOP_BY_HOP) headers.delete(name);
-  let [method, url, content] = [request.method, plainUrl(request.url) ?? addressOf(request.url), request[TAKE_CONTENT]()];
+  const headers = outgoingHeaders(parts.headers, request.cache);
+  let { method } = parts;
+  let url = addressOf(parts.url);
+  let content = request[TAKE_CONTENT]();
   function errorOf(code, detail) {
     const error = new FetchError(url, code, detail);
     // Callers that set a deadline expect the name that `AbortSignal.timeout` gives it.
@@ -50,17 +52,17 @@ async function fetched(call, input, init, stack) {
   for (let redirects = 0; ; redirects++) {
     signal.throwIfAborted();
     if (content instanceof Uint8Array) {
-      headers.delete("content-length");
-      if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.set("content-length", content.length);
+      removePairs(headers, "content-length");
+      if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.push(["content-length", `${content.length}`]);
     }
-    const sent = queue.request(signal, () => exchange(call, { method, url, headers: pairsOfHeaders(headers), content, signal }, errorOf));
+    const sent = queue.request(signal, () => exchange(call, { method, url, headers, content, signal }, errorOf));
     queue.unanswered.add(sent);
     const answer = await sent.finally(() => {
       queue.unanswered.delete(sent);
       call.noteWait();
     });
-    const location = answer.headers.find(([name]) => name === "location")?.[1];
-    if (!REDIRECTS.includes(answer.status) || location === undefined || request.redirect === "manual") {
+    const location = REDIRECTS.includes(answer.status) ? firstValue(answer.headers, "location") : undefined;
+    if (location === undefined || request.redirect === "manual") {
       return asFetched(responseOf(answer, queue, method, signal, errorOf), url.href, redirects > 0);
     }
     answer.body.cancel();
@@ -68,22 +70,29 @@ async function fetched(call, input, init, stack) {
     if (redirects === REDIRECTS_MAX) throw errorOf("loop-detected", `redirected more than ${REDIRECTS_MAX} times`);
     if (redirectsToGet(answer.status, method)) {
       [method, content] = ["GET", new Uint8Array()];
-      for (const name of BODY_HEADERS) headers.delete(name);
+      for (const name of BODY_HEADERS) removePairs(headers, name);
     }
     if (!(content instanceof Uint8Array)) throw errorOf("HTTP-protocol-error", "received a redirect, but a streamed body cannot be sent again");
     const next = addressOf(location, url.href);
-    if (next.origin !== url.origin) for (const name of CREDENTIAL_HEADERS) headers.delete(name);
+    if (next.origin !== url.origin) for (const name of CREDENTIAL_HEADERS) removePairs(headers, name);
     // A redirect must not reach an object, even if it comes from a component that the gateway has called.
-    headers.delete("shardloom-subject");
+    removePairs(headers, "shardloom-subject");
     url = next;
   }
 }
 
-function addressOf(...text) {
-  const url = new URL(...text);
+function outgoingHeaders(given, cache) {
+  const headers = given.filter((pair) => !HOST_HEADERS.has(pair[0]));
+  for (const pair of DEFAULT_HEADERS.concat(CACHE_HEADERS[cache] ?? [])) if (firstValue(headers, pair[0]) === undefined) headers.push(pair);
+  limitAcceptedCodings(headers);
+  return headers;
+}
+
+function addressOf(text, base) {
+  const url = new URL(text, base);
   if (url.protocol !== "http:" && url.protocol !== "https:") throw new TypeError(`fetch supports only http and https, got ${url.protocol}`);
   if (url.username !== "" || url.password !== "") throw new TypeError("the URL must not contain credentials: use the authorization header");
-  url.hash = "";
+  if (url.href.includes("#")) url.hash = "";
   return url;
 }
 
@@ -92,34 +101,7 @@ function responseOf({ status, headers: pairs, body }, queue, method, signal, err
   const hasBody = isValid && method !== "HEAD" && !BODILESS.includes(status);
   if (!hasBody) body.cancel();
   if (!isValid) throw errorOf("HTTP-protocol-error", `${status} is not a valid response status`);
-  const headers = headersOfPairs(pairs);
   if (!hasBody) return responseOfParts(status, pairs, null);
-  const format = CONTENT_CODINGS.get(headers.get("content-encoding")?.toLowerCase());
-  // They would be wrong in a response that the handler passes on.
-  if (format) for (const name of ["content-encoding", "content-length"]) headers.delete(name);
   const source = withReadAhead({ read: () => queue.count(() => body.read()), cancel: () => body.cancel() }, signal);
-  return responseOfParts(status, pairs, format ? decompressed(source, format, errorOf) : source);
-}
-
-function decompressed(source, format, errorOf) {
-  const chunks = [];
-  const push = decompressor(format, (chunk) => chunks.push(chunk));
-  let [hasInput, hasEnded] = [false, false];
-  return {
-    async read() {
-      while (chunks.length === 0 && !hasEnded) {
-        const chunk = await source.read();
-        hasEnded = chunk === null;
-        hasInput ||= !hasEnded;
-        try {
-          if (hasInput) push(chunk);
-        } catch (error) {
-          source.cancel();
-          throw errorOf("HTTP-response-content-coding", error.message);
-        }
-      }
-      return chunks.shift() ?? null;
-    },
-    cancel: () => source.cancel(),
-  };
+  return responseOfParts(status, pairs, decodeContent(pairs, source, (message) => errorOf("HTTP-response-content-coding", message)));
 }

@@ -72,3 +72,6 @@ export function setPair(pairs, replacement) {
   pairs[index] = replacement;
   if (index + 1 < pairs.length) removePairs(pairs, name, index + 1);
 }
+
+/** @type {(one: [string, unknown], other: [string, unknown]) => number} */
+export const compareNames = (one, other) => (one[0] < other[0] ? -1 : one[0] === other[0] ? 0 : 1);

@@ -8,6 +8,7 @@ import { beforeEach, test } from "node:test";
 import { gzipSync } from "node:zlib";
 
 import { serve as serveHttp } from "../src/http.js";
+import { incomingRequest } from "../src/incoming-request.js";
 import { serve } from "../src/index.js";
 import { world } from "../testing/world.js";
 import sender from "./deployed/sender.ts";
@@ -118,4 +119,19 @@ test("a shard handler reads chunks as they arrive on the call's clock", async ()
   });
   assert.equal((await world.call(handler, "key", "", "2000")).text, "a 500,b 1000");
   await assert.rejects(world.call(handler, "key", "", "700"), { name: "TimeoutError" });
+});
+
+test("fetch never asks for a coding that it cannot decode", async () => {
+  world.answers(API);
+  for (const codings of ["gzip, deflate, br, zstd", "br", "*", "GZIP;q=0.5, identity"]) await sent(API, { init: { headers: { "accept-encoding": codings } } });
+  const asked = world.fetched().map(({ headers }) => new Map(headers).get("accept-encoding"));
+  assert.deepEqual(asked, ["identity", "identity", "identity", "GZIP;q=0.5, identity"]);
+});
+
+test("an incoming request can be forwarded, although it has a host header", async () => {
+  world.answers(API);
+  const head = { method: "POST", origin: "https://shop.example", target: "/", headers: [["host", "shop.example"], ["content-length", "1"], ["x-a", "1"]] };
+  await world.call(serve(async () => (await fetch(API, incomingRequest(head, Uint8Array.of(0x61)))).text()), "key");
+  const [{ text, headers }] = world.fetched();
+  assert.deepEqual([text, new Map(headers).get("x-a"), new Map(headers).has("host")], ["a", "1", false]);
 });

@@ -3,7 +3,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
+import { TAKE_PARTS } from "../src/chunks.js";
 import { serveFetch } from "../src/fetch.js";
+import { incomingRequest } from "../src/incoming-request.js";
 import { console as ownConsole } from "../src/web/console.js";
 import { crypto as ownCrypto } from "../src/web/crypto.js";
 import { Headers as OwnHeaders } from "../src/web/headers.js";
@@ -14,6 +16,7 @@ import { URL as OwnURL, URLSearchParams as OwnParams } from "../src/web/url.js";
 import * as http from "../src/http.js";
 import { serve } from "../src/index.js";
 import { world } from "../testing/world.js";
+import { randomOf } from "./random.js";
 
 const both = (own, nodes) => [own, nodes];
 
@@ -126,4 +129,50 @@ test("the bytes of a response are not shared with its clone", async () => {
   const clone = response.clone();
   (await response.bytes()).fill(0);
   assert.equal(await clone.text(), "a");
+});
+
+test("an incoming request has a normalized URL, and a body only if one was sent", async () => {
+  const receive = (method, target, ...bytes) => incomingRequest({ method, origin: "https://Shop.example:443", target, headers: [] }, Uint8Array.from(bytes));
+  assert.equal(receive("GET", "/public/%2e%2e/a'?b='").clone().url, "https://shop.example/a'?b=%27");
+  assert.deepEqual([receive("DELETE", "/").body, receive("GET", "/", 0x61).body, await receive("POST", "/", 0x61).text()], [null, null, "a"]);
+});
+
+test("a response is sent without hop-by-hop headers, and without a length that may be stale", () => {
+  const headers = { "content-length": "2", connection: "close", "content-type": "a/b" };
+  const lengthOf = (body) => new Map(new OwnResponse(body, { headers })[TAKE_PARTS]().headers).get("content-length");
+  assert.deepEqual(new OwnResponse("changed", { headers })[TAKE_PARTS](), { status: 200, headers: [["content-type", "a/b"]], body: "changed" });
+  assert.deepEqual([new Uint8Array(3), new OwnResponse("abc").body, new Uint8Array(2), null].map(lengthOf), [undefined, undefined, "2", "2"]);
+});
+
+test("as on workerd, a 204 response accepts an empty body, and Response.json accepts undefined", async () => {
+  for (const body of ["", new Uint8Array()]) assert.equal(new OwnResponse(body, { status: 204 }).body, null);
+  assert.throws(() => new OwnResponse("a", { status: 204 }), TypeError);
+  assert.equal(await OwnResponse.json(undefined).text(), "undefined");
+});
+
+test("generated uses of bodies and their streams agree with Node.js", async () => {
+  const actions = [
+    ({ responses, index }) => responses[index].text(),
+    ({ responses, index }) => responses.push(responses[index].clone()),
+    ({ responses, index, Class }) => responses.push(new Class(responses[index].body, responses[index])),
+    ({ responses, index }) => responses[index].body.locked,
+    ({ responses, index }) => responses[index].body.getReader().releaseLock(),
+    async ({ responses, index }) => (await responses[index].body.getReader().read()).value?.[0],
+    async ({ responses, index }) => [...((await responses[index].body.getReader({ mode: "byob" }).read(new Uint8Array(2))).value ?? [])],
+    ({ responses, index }) => responses[index].bodyUsed,
+  ];
+  for (let seed = 1; seed <= 300; seed++) {
+    const [own, nodes] = await Promise.all(both(OwnResponse, Response).map(async (Class) => {
+      const random = randomOf(seed).below;
+      const responses = [new Class(seed % 2 === 0 ? "\ufeffé\ud800" : Uint8Array.of(0x61, 0xff))];
+      const results = [];
+      for (let step = 0; step < 6; step++) {
+        const choice = random(actions.length);
+        const result = Promise.resolve({ responses, index: random(responses.length), Class }).then(actions[choice]);
+        results.push([choice, await result.catch((error) => error.name)]);
+      }
+      return results;
+    }));
+    assert.deepEqual(own, nodes, `seed ${seed}`);
+  }
 });

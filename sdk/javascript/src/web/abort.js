@@ -17,8 +17,8 @@ export class AbortSignal extends EventTarget {
   #reason;
   /** @type {EventHandler | undefined} */
   #onabort;
-  /** @type {Set<AbortSignal>} The signals that `any` has derived from this one. */
-  #dependents = new Set();
+  /** @type {Set<AbortSignal> | undefined} The signals that `any` has derived from this one. */
+  #dependents;
   /** @type {AbortSignal[] | undefined} The signals that this one was derived from. None of them is derived. */
   #sources;
 
@@ -30,9 +30,9 @@ export class AbortSignal extends EventTarget {
 
   static {
     abort = (signal, reason) => {
-      const affected = [signal, ...signal.#dependents].filter((one) => one.#reason === undefined);
+      const affected = [signal, ...(signal.#dependents ?? [])].filter((one) => one.#reason === undefined);
       for (const one of affected) one.#reason = reason;
-      signal.#dependents.clear();
+      signal.#dependents = undefined;
       for (const one of affected) fire(one, new Event("abort"));
     };
   }
@@ -51,7 +51,7 @@ export class AbortSignal extends EventTarget {
     if (first) return AbortSignal.abort(first.#reason);
     const derived = new AbortSignal(INTERNAL);
     derived.#sources = given.flatMap((signal) => signal.#sources ?? [signal]);
-    for (const source of derived.#sources) source.#dependents.add(derived);
+    for (const source of derived.#sources) (source.#dependents ??= new Set()).add(derived);
     return derived;
   }
 

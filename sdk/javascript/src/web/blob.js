@@ -4,7 +4,7 @@ import { concatenated } from "../chunks.js";
 import { encode } from "../utf8.js";
 import { byteStream } from "./byte-stream.js";
 import { decodeText } from "./decode-text.js";
-import { defineInterface, expectArguments, isObject, toDictionary, toEnum, toUsvString, viewOf } from "./webidl.js";
+import { CLONE, defineInterface, expectArguments, isObject, toDictionary, toEnum, toUsvString, viewOf } from "./webidl.js";
 
 /** @typedef {{ endings?: unknown, type?: unknown, lastModified?: unknown }} BlobOptions */
 
@@ -70,6 +70,10 @@ export class Blob {
   async bytes() {
     return this.#bytes.slice();
   }
+
+  [CLONE]() {
+    return this.slice(0, this.size, this.#type);
+  }
 }
 
 export class File extends Blob {
@@ -95,6 +99,11 @@ export class File extends Blob {
 
   get lastModified() {
     return this.#lastModified;
+  }
+
+  /** @override */
+  [CLONE]() {
+    return new File([this], this.#name, { type: this.type, lastModified: this.#lastModified });
   }
 }
 

@@ -4,12 +4,13 @@ import { TAKE_CONTENT, readAll, sourceOf } from "../chunks.js";
 import { firstValue } from "../header-pairs.js";
 import { encode } from "../utf8.js";
 import { Blob, bytesOfBlob } from "./blob.js";
-import { byteStream } from "./byte-stream.js";
+import { byteStream, lockUnopened, takeUnopened, unopenedContent } from "./byte-stream.js";
 import { decodeLossy, decodeText, withoutBom } from "./decode-text.js";
-import { FormData } from "./form.js";
+import { FormData, formOfEntries } from "./form.js";
 import { decodeMultipart, encodeMultipart } from "./multipart.js";
+import { URLSearchParams } from "./search-params.js";
 import { ReadableStream } from "./streams.js";
-import { URLSearchParams } from "./url.js";
+import { parseUrlEncoded } from "./url-encoded.js";
 import { isObject, toUsvString, viewOf } from "./webidl.js";
 
 /** @typedef {import("../chunks.js").Content} Content */
@@ -32,9 +33,8 @@ export class Body {
 
   toStream() {
     if (this.stream !== undefined) return this.stream;
-    this.stream = byteStream(this.isTaken ? new Uint8Array() : encoded(this.content));
-    // Lock and disturb the stream, as reading through it would have.
-    if (this.isTaken) this.stream.getReader().read();
+    this.stream = byteStream(this.content);
+    if (this.isTaken) takeUnopened(this.stream);
     return this.stream;
   }
 
@@ -57,18 +57,26 @@ export class Body {
     const { stream } = this;
     if (this.isTaken || stream !== undefined) this.expectUsable();
     this.isTaken = true;
-    return stream === undefined ? this.content : sourceOf(stream);
+    return stream === undefined ? this.content : (takeUnopened(stream) ?? sourceOf(stream));
   }
 
   /** Moves the content to a new body, and leaves this one used. */
   transfer() {
+    const isOpened = this.stream !== undefined && unopenedContent(this.stream) === undefined;
     const content = this.take();
-    return this.stream === undefined || isWhole(content) ? new Body(content) : new Body("", streamOf(content));
+    return isOpened && !isWhole(content) ? new Body("", streamOf(content)) : new Body(content);
   }
 
   clone() {
     this.expectUsable();
-    if (this.stream === undefined && isWhole(this.content)) return new Body(this.content);
+    const content = this.stream === undefined ? this.content : unopenedContent(this.stream);
+    if (content !== undefined && isWhole(content)) {
+      // As after `tee`, the old stream is locked, and this body has a new one.
+      if (this.stream !== undefined) lockUnopened(this.stream);
+      this.content = content;
+      this.stream = undefined;
+      return new Body(content);
+    }
     const [own, other] = this.toStream().tee();
     this.stream = own;
     return new Body("", other);
@@ -199,8 +207,5 @@ function formOf(bytes, type) {
   const essence = type.split(";")[0]?.trim().toLowerCase();
   if (essence === "multipart/form-data") return decodeMultipart(bytes, type);
   if (essence !== URL_ENCODED) throw new TypeError(`formData() requires multipart/form-data or ${URL_ENCODED}, got ${type || "no content type"}`);
-  const form = new FormData();
-  // The ampersand keeps a leading question mark from being dropped.
-  for (const [name, value] of new URLSearchParams(`&${decodeLossy(bytes)}`)) form.append(name, value);
-  return form;
+  return formOfEntries(parseUrlEncoded(decodeLossy(bytes)));
 }

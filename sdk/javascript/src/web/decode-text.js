@@ -1,7 +1,8 @@
 // The text of a body or a blob.
 
+import { TextDecoder as FullDecoder } from "@exodus/bytes/encoding-lite.js";
+
 import { decode } from "../utf8.js";
-import { TextDecoder } from "./text.js";
 
 /**
  * Decodes UTF-8. Invalid bytes become U+FFFD.
@@ -10,7 +11,7 @@ import { TextDecoder } from "./text.js";
  */
 export function decodeLossy(bytes) {
   // `decode` is faster, but accepts only valid input.
-  return decode(bytes) ?? new TextDecoder("utf-8", { ignoreBOM: true }).decode(/** @type {Uint8Array<ArrayBuffer>} */ (bytes));
+  return decode(bytes) ?? new FullDecoder("utf-8", { ignoreBOM: true }).decode(/** @type {Uint8Array<ArrayBuffer>} */ (bytes));
 }
 
 /**

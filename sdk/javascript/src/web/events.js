@@ -7,7 +7,7 @@ import { defineInterface, expectArguments, isObject, toDictionary } from "./webi
 /** @typedef {{ bubbles?: unknown, cancelable?: unknown, composed?: unknown }} EventInit */
 /** @typedef {EventTarget & { aborted: boolean }} Signal */
 /** @typedef {{ capture?: unknown, once?: unknown, passive?: unknown, signal?: Signal }} ListenerOptions */
-/** @typedef {{ callback: Function | { handleEvent: Function }, capture: boolean, once: boolean, passive: boolean }} Listener */
+/** @typedef {{ callback: Function | { handleEvent: Function }, capture: boolean, once: boolean, passive: boolean, isRemoved: boolean }} Listener */
 
 const PHASES = { NONE: 0, CAPTURING_PHASE: 1, AT_TARGET: 2, BUBBLING_PHASE: 3 };
 
@@ -143,8 +143,8 @@ export class Event {
 export let fire;
 
 export class EventTarget {
-  /** @type {Map<string, Set<Listener>>} */
-  #listeners = new Map();
+  /** @type {Map<string, Listener[]> | undefined} */
+  #listeners;
 
   static {
     fire = (target, event) => void target.#dispatch(event, true);
@@ -162,10 +162,12 @@ export class EventTarget {
     if (callback === null || callback === undefined) return;
     if (!isObject(callback)) throw new TypeError("a listener must be a function or an object");
     if (signal?.aborted || this.#find(type, callback, capture)) return;
-    const listener = { callback, capture: Boolean(capture), once: Boolean(once), passive: Boolean(passive) };
-    const listeners = this.#listeners.get(`${type}`) ?? new Set();
-    this.#listeners.set(`${type}`, listeners.add(listener));
-    signal?.addEventListener("abort", () => listeners.delete(listener), { once: true, capture: true });
+    const listener = { callback, capture: Boolean(capture), once: Boolean(once), passive: Boolean(passive), isRemoved: false };
+    const name = `${type}`;
+    const listeners = (this.#listeners ??= new Map()).get(name);
+    if (listeners === undefined) this.#listeners.set(name, [listener]);
+    else listeners.push(listener);
+    signal?.addEventListener("abort", () => this.#remove(name, listener), { once: true, capture: true });
   }
 
   /**
@@ -176,7 +178,7 @@ export class EventTarget {
   removeEventListener(type, callback, options = undefined) {
     expectArguments(arguments.length, 2);
     const listener = this.#find(type, callback, flatten(options).capture);
-    if (listener) this.#listeners.get(`${type}`)?.delete(listener);
+    if (listener) this.#remove(`${type}`, listener);
   }
 
   /** @param {Event} event */
@@ -191,7 +193,17 @@ export class EventTarget {
    * @param {unknown} capture
    */
   #find(type, callback, capture) {
-    return [...(this.#listeners.get(`${type}`) ?? [])].find((one) => one.callback === callback && one.capture === Boolean(capture));
+    return this.#listeners?.get(`${type}`)?.find((one) => one.callback === callback && one.capture === Boolean(capture));
+  }
+
+  /**
+   * @param {string} type
+   * @param {Listener} listener
+   */
+  #remove(type, listener) {
+    const listeners = this.#listeners?.get(type);
+    if (!listener.isRemoved) listeners?.splice(listeners.indexOf(listener), 1);
+    listener.isRemoved = true;
   }
 
   /**
@@ -201,19 +213,29 @@ export class EventTarget {
   #dispatch(event, isTrusted) {
     const state = stateOf(event);
     if (state.isDispatching) throw new DOMException("the event is already being dispatched", "InvalidStateError");
-    Object.assign(state, { target: this, isDispatching: true, isTrusted });
-    for (const capture of [true, false]) {
-      const listeners = this.#listeners.get(state.type);
-      if (listeners === undefined || state.isStopped) break;
-      for (const listener of [...listeners]) {
-        if (listener.capture !== capture || !listeners.has(listener) || state.isStoppedImmediately) continue;
-        if (listener.once) listeners.delete(listener);
-        state.isPassive = listener.passive;
-        invoke(listener, this, event);
-      }
-    }
+    state.target = this;
+    state.isDispatching = true;
+    state.isTrusted = isTrusted;
+    this.#notify(event, state, true);
+    this.#notify(event, state, false);
     state.isDispatching = state.isPassive = state.isStopped = state.isStoppedImmediately = false;
     return !state.isCancelled;
+  }
+
+  /**
+   * @param {Event} event
+   * @param {EventState} state
+   * @param {boolean} capture
+   */
+  #notify(event, state, capture) {
+    const listeners = this.#listeners?.get(state.type)?.slice();
+    if (listeners === undefined || state.isStopped) return;
+    for (let index = 0, listener; (listener = listeners[index]) && !state.isStoppedImmediately; index++) {
+      if (listener.capture !== capture || listener.isRemoved) continue;
+      if (listener.once) this.#remove(state.type, listener);
+      state.isPassive = listener.passive;
+      invoke(listener, this, event);
+    }
   }
 }
 

@@ -1,5 +1,6 @@
 // `FormData`.
 
+import { allValues, firstValue, removePairs, setPair } from "../header-pairs.js";
 import { Blob, File } from "./blob.js";
 import { defineInterface, definePairIterable, expectArguments, toUsvString } from "./webidl.js";
 
@@ -8,12 +9,20 @@ import { defineInterface, definePairIterable, expectArguments, toUsvString } fro
 /** @type {(form: FormData) => Entry[]} */
 export let entriesOf;
 
+/** @type {(entries: Entry[]) => FormData} Takes ownership of entries that need no conversion. */
+export let formOfEntries;
+
 export class FormData {
   /** @type {Entry[]} */
   #entries = [];
 
   static {
     entriesOf = (form) => form.#entries;
+    formOfEntries = (entries) => {
+      const form = new FormData();
+      form.#entries = entries;
+      return form;
+    };
   }
 
   /** @param {undefined} [form] */
@@ -33,24 +42,22 @@ export class FormData {
 
   /** @param {string} name */
   delete(name) {
-    const key = toUsvString(name);
-    this.#entries = this.#entries.filter(([other]) => other !== key);
+    removePairs(this.#entries, toUsvString(name));
   }
 
   /** @param {string} name */
   get(name) {
-    return this.getAll(name)[0] ?? null;
+    return firstValue(this.#entries, toUsvString(name)) ?? null;
   }
 
   /** @param {string} name */
   getAll(name) {
-    const key = toUsvString(name);
-    return this.#entries.filter(([other]) => other === key).map(([, value]) => value);
+    return allValues(this.#entries, toUsvString(name));
   }
 
   /** @param {string} name */
   has(name) {
-    return this.getAll(name).length > 0;
+    return firstValue(this.#entries, toUsvString(name)) !== undefined;
   }
 
   /**
@@ -60,10 +67,7 @@ export class FormData {
    */
   set(name, value, filename = undefined) {
     expectArguments(arguments.length, 2);
-    const entry = entryOf(name, value, filename);
-    const first = this.#entries.findIndex(([other]) => other === entry[0]);
-    this.delete(name);
-    this.#entries.splice(first < 0 ? this.#entries.length : first, 0, entry);
+    setPair(this.#entries, entryOf(name, value, filename));
   }
 }
 

@@ -1,6 +1,6 @@
 // `Headers`. As on other servers, no names are forbidden.
 
-import { allValues, firstValue, removePairs, setPair } from "../header-pairs.js";
+import { allValues, compareNames, firstValue, removePairs, setPair } from "../header-pairs.js";
 import { memoize } from "./memoize.js";
 import { INTERNAL, defineInterface, definePairIterable, expectArguments, isObject, toByteString } from "./webidl.js";
 
@@ -159,7 +159,7 @@ export function combinedValue(pairs, name) {
  * @param {Pairs} pairs
  */
 function sortAndCombine(pairs) {
-  const sorted = pairs.slice().sort((one, other) => (one[0] < other[0] ? -1 : Number(one[0] > other[0])));
+  const sorted = pairs.slice().sort(compareNames);
   /** @type {Pairs} */
   const combined = [];
   for (let index = 0, pair, last; (pair = sorted[index]); index++) {

@@ -5,11 +5,15 @@ import { concatenated } from "../chunks.js";
 import { encode } from "../utf8.js";
 import { File, bytesOfBlob } from "./blob.js";
 import { decodeLossy } from "./decode-text.js";
-import { FormData, entriesOf } from "./form.js";
+import { entriesOf, formOfEntries } from "./form.js";
+
+/** @import { Entry, FormData } from "./form.js" */
 
 const CRLF = /* @__PURE__ */ encode("\r\n");
 const BLANK_LINE = /* @__PURE__ */ encode("\r\n\r\n");
 const DASH = 0x2d;
+/** The head of a text field as browsers write it, with the line break of the boundary. */
+const FIELD_HEAD = /^\r\nContent-Disposition: form-data; name="([^"%\r\n]*)"$/;
 
 /** @param {string} text */
 const withCrlf = (text) => text.replace(/\r\n?|\n/g, "\r\n");
@@ -40,32 +44,38 @@ export function encodeMultipart(form) {
 export function decodeMultipart(body, contentType) {
   const boundary = parametersOf(contentType).get("boundary");
   if (!boundary) throw malformed("the content type has no boundary");
-  // A delimiter starts with a line break, except for one at the very start.
-  const [bytes, delimiter, form] = [concatenated([CRLF, body]), encode(`\r\n--${boundary}`), new FormData()];
+  const delimiter = encode(`\r\n--${boundary}`);
+  // A delimiter at the very start has no line break.
+  const bytes = concatenated([CRLF, body]);
+  /** @type {Entry[]} */
+  const entries = [];
   for (let at = find(bytes, delimiter, 0); ; ) {
     if (at < 0) throw malformed("the closing boundary is missing");
     let start = at + delimiter.length;
-    if (bytes[start] === DASH && bytes[start + 1] === DASH) return form;
+    if (bytes[start] === DASH && bytes[start + 1] === DASH) return formOfEntries(entries);
     while (bytes[start] === 0x20 || bytes[start] === 0x09) start++;
     if (bytes[start] !== CRLF[0] || bytes[start + 1] !== CRLF[1]) throw malformed("a boundary is followed by other text");
     at = find(bytes, delimiter, start);
-    if (at >= 0) appendPart(form, bytes.subarray(start, at));
+    if (at >= 0) entries.push(entryOfPart(bytes.subarray(start, at)));
   }
 }
 
 /**
- * @param {FormData} form
  * @param {Uint8Array} part
+ * @returns {Entry}
  */
-function appendPart(form, part) {
+function entryOfPart(part) {
   const headEnd = find(part, BLANK_LINE, 0);
   if (headEnd < 0) throw malformed("a part has no blank line after its headers");
-  const [head, content] = [decodeLossy(part.subarray(0, headEnd)), part.subarray(headEnd + BLANK_LINE.length)];
+  const head = decodeLossy(part.subarray(0, headEnd));
+  const content = part.subarray(headEnd + BLANK_LINE.length);
+  const field = FIELD_HEAD.exec(head)?.[1];
+  if (field !== undefined) return [field, decodeLossy(content)];
   const parameters = parametersOf(/^content-disposition:[ \t]*form-data(.*)/im.exec(head)?.[1] ?? "");
   const [name, filename] = ["name", "filename"].map((key) => parameters.get(key)?.replace(/%(0A|0D|22)/gi, decodeURIComponent));
   if (name === undefined) throw malformed("a part has no name");
   const type = /^content-type:(.*)/im.exec(head)?.[1]?.trim() ?? "text/plain";
-  form.append(name, filename === undefined ? decodeLossy(content) : new File([content], filename, { type }));
+  return [name, filename === undefined ? decodeLossy(content) : new File([content], filename, { type })];
 }
 
 /**
@@ -86,7 +96,7 @@ function parametersOf(header) {
  * @param {number} from
  */
 function find(bytes, needle, from) {
-  const [first = 0] = needle;
+  const first = needle[0] ?? 0;
   for (let at = bytes.indexOf(first, from); at >= 0; at = bytes.indexOf(first, at + 1)) {
     let matched = 1;
     while (matched < needle.length && bytes[at + matched] === needle[matched]) matched++;

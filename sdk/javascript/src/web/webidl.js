@@ -3,6 +3,9 @@
 /** The first argument with which the SDK calls constructors that are not public. */
 export const INTERNAL = Symbol("internal");
 
+/** The key of the method that copies a serializable object for `structuredClone`. */
+export const CLONE = Symbol("clone");
+
 /**
  * Gives a class its string tag, which survives minification, and makes its members enumerable.
  *
@@ -94,27 +97,36 @@ const ITERATOR_PROTOTYPE = Object.getPrototypeOf(Object.getPrototypeOf([][Symbol
  * @param {(object: T) => [string, unknown][]} pairsOf
  */
 export function definePairIterable(Class, name, pairsOf) {
-  /** @type {WeakMap<object, () => IteratorResult<unknown>>} */
-  const steps = new WeakMap();
-  const prototype = Object.create(ITERATOR_PROTOTYPE, { [Symbol.toStringTag]: { value: `${name} Iterator`, configurable: true } });
-  prototype.next = function next() {
-    const step = steps.get(this);
-    if (step === undefined) throw new TypeError(`not a ${name} iterator`);
-    return step();
-  };
-  /** @param {(pair: [string, unknown]) => unknown} select */
-  const iterating = (select) =>
+  class PairIterator {
+    #object;
+    #column;
+    #index = 0;
+
+    /**
+     * @param {T} object
+     * @param {0 | 1 | undefined} column Undefined for whole pairs.
+     */
+    constructor(object, column) {
+      this.#object = object;
+      this.#column = column;
+    }
+
+    next() {
+      const pair = pairsOf(this.#object)[this.#index];
+      if (pair === undefined) return { value: undefined, done: true };
+      this.#index++;
+      return { value: this.#column === undefined ? [pair[0], pair[1]] : pair[this.#column], done: false };
+    }
+  }
+  defineInterface(PairIterator, `${name} Iterator`);
+  Object.setPrototypeOf(PairIterator.prototype, ITERATOR_PROTOTYPE);
+  Reflect.deleteProperty(PairIterator.prototype, "constructor");
+
+  /** @param {0 | 1} [column] */
+  const iterating = (column) =>
     /** @this {T} */
     function () {
-      const iterator = Object.create(prototype);
-      let index = 0;
-      steps.set(iterator, () => {
-        const pair = pairsOf(this)[index];
-        if (pair === undefined) return { value: undefined, done: true };
-        index++;
-        return { value: select(pair), done: false };
-      });
-      return iterator;
+      return new PairIterator(this, column);
     };
   /**
    * @this {T}
@@ -125,7 +137,7 @@ export function definePairIterable(Class, name, pairsOf) {
     if (typeof visit !== "function") throw new TypeError("forEach expects a function");
     for (let index = 0, pair; (pair = pairsOf(this)[index]); index++) visit.call(self, pair[1], pair[0], this);
   }
-  const entries = iterating((pair) => [...pair]);
-  Object.assign(/** @type {object} */ (Class.prototype), { entries, keys: iterating(([key]) => key), values: iterating(([, value]) => value), forEach });
+  const entries = iterating();
+  Object.assign(/** @type {object} */ (Class.prototype), { entries, keys: iterating(0), values: iterating(1), forEach });
   Object.defineProperty(Class.prototype, Symbol.iterator, { value: entries, configurable: true, writable: true });
 }
