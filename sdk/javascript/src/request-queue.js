@@ -1,6 +1,6 @@
 // Queues a call's requests before they use host resources, so that a call can start thousands at once.
 
-/** @typedef {import("./call.js").Call} Call */
+/** @typedef {import("./call.js").Call & { requestQueue?: RequestQueue }} Call */
 
 /**
  * Unanswered requests and pending reads of responses at which further requests wait. A request occupies entries of the
@@ -8,14 +8,11 @@
  */
 const OPERATIONS_MAX = 96;
 
-/** @type {WeakMap<Call, RequestQueue>} */
-const queues = new WeakMap();
-
 export class RequestQueue {
   #call;
   #operations = 0;
-  /** @type {Set<() => void>} */
-  #waiting = new Set();
+  /** @type {Set<() => void> | undefined} */
+  #waiting;
   /** @type {(() => void) | undefined} */
   #onEmpty;
   /** @type {Set<Promise<unknown>>} The requests that have no response yet. */
@@ -28,9 +25,20 @@ export class RequestQueue {
 
   /** @param {Call} call */
   static of(call) {
-    const queue = queues.get(call) ?? new RequestQueue(call);
-    queues.set(call, queue);
-    return queue;
+    return (call.requestQueue ??= new RequestQueue(call));
+  }
+
+  /**
+   * Returns whether a call has an operation in flight, without creating its queue.
+   *
+   * @param {Call} call
+   */
+  static isBusy({ requestQueue }) {
+    return requestQueue !== undefined && requestQueue.#operations > 0;
+  }
+
+  get isFull() {
+    return this.#operations >= OPERATIONS_MAX;
   }
 
   /** @returns {Promise<void> | undefined} Resolves when no operation is left. Undefined if there is none now. */
@@ -47,11 +55,23 @@ export class RequestQueue {
    * @returns {Promise<T>}
    */
   request(signal, send) {
-    if (this.#operations < OPERATIONS_MAX) return this.count(send);
+    return this.isFull ? this.enqueue(signal, () => this.count(send)) : this.count(send);
+  }
+
+  /**
+   * Runs a function once the requests before it have started and there is capacity. It must call `begin` at once.
+   *
+   * @template T
+   * @param {AbortSignal | undefined} signal
+   * @param {() => Promise<T>} send
+   * @returns {Promise<T>}
+   */
+  enqueue(signal, send) {
+    const waiting = (this.#waiting ??= new Set());
     return new Promise((resolve, reject) => {
-      const start = () => void this.count(send).then(resolve, reject);
-      this.#waiting.add(start);
-      signal.addEventListener("abort", () => this.#waiting.delete(start) && reject(signal.reason), { once: true });
+      const start = () => void send().then(resolve, reject);
+      waiting.add(start);
+      signal?.addEventListener("abort", () => waiting.delete(start) && reject(signal.reason), { once: true });
     });
   }
 
@@ -62,17 +82,25 @@ export class RequestQueue {
    * @param {() => Promise<T>} operation
    */
   async count(operation) {
-    this.#operations++;
+    this.begin();
     try {
       return await operation();
     } finally {
-      this.#operations--;
-      const [next] = this.#waiting;
-      if (next !== undefined && this.#operations < OPERATIONS_MAX && !this.#call.hasEnded) {
-        this.#waiting.delete(next);
-        next();
-      }
-      if (this.#operations === 0) this.#onEmpty?.();
+      this.end();
     }
+  }
+
+  /** Counts an operation until `end`. */
+  begin() {
+    this.#operations++;
+  }
+
+  end() {
+    this.#operations--;
+    if (this.#waiting !== undefined && !this.isFull && !this.#call.hasEnded) {
+      const [next] = this.#waiting;
+      if (next !== undefined && this.#waiting.delete(next)) next();
+    }
+    if (this.#operations === 0) this.#onEmpty?.();
   }
 }

@@ -6,7 +6,7 @@ import * as host from "shardloom:shard/sockets@0.1.0";
 
 import { bytesOf, expectText, isBytes } from "./bytes.js";
 import { expectCall } from "./starting.js";
-import { written } from "./write.js";
+import { refusalOf, written } from "./write.js";
 
 /** The host's largest page, in sockets. */
 const PAGE_SOCKETS = 1000;
@@ -30,7 +30,12 @@ function frameOf(data) {
  * @param {string | Uint8Array} data
  */
 export function send(id, data) {
-  written(() => host.send(checked(id), frameOf(data)), USED);
+  expectCall(USED);
+  try {
+    host.send(typeof id === "string" ? id : checked(id), frameOf(data));
+  } catch (error) {
+    throw refusalOf(error);
+  }
 }
 
 /**

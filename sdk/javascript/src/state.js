@@ -8,7 +8,7 @@ import { readRange } from "./ranges.js";
 import { rowsOf, scanOf } from "./scan.js";
 import { expectCall } from "./starting.js";
 import { decode } from "./utf8.js";
-import { Expiry, written } from "./write.js";
+import { Expiry, WRITTEN, refusalOf, written } from "./write.js";
 
 /** One key with its value. */
 class Row {
@@ -51,8 +51,15 @@ export const state = Object.freeze({
 
   /** Writes text or bytes under a key, for good or until they expire. */
   set(key, value, expiry) {
-    const row = [bytesOf(key), bytesOf(value)];
-    written(() => (expiry === undefined ? store.set(...row) : Expiry.write(expiry, null, ...row)));
+    const keyBytes = bytesOf(key);
+    const valueBytes = bytesOf(value);
+    expectCall(WRITTEN);
+    try {
+      if (expiry === undefined) store.set(keyBytes, valueBytes);
+      else Expiry.write(expiry, null, keyBytes, valueBytes);
+    } catch (error) {
+      throw refusalOf(error);
+    }
   },
 
   /** Writes a value as JSON. */

@@ -7,6 +7,8 @@ import { expectCall } from "./starting.js";
 /** The host's errors that have no words of their own. */
 const WORDS = { "quota-exceeded": "this shard has no room for more keys", closed: "cannot write after the reply has started" };
 
+export const WRITTEN = "state, timers and messages can be written";
+
 /** A time after which a value is gone. `expiry.js` makes it, so that nothing else imports the interface for it. */
 export class Expiry {
   #write;
@@ -26,22 +28,27 @@ export class Expiry {
 }
 
 /** Does a write, of state, timers, messages or events, and gives what it gives; where it is not taken, throws the refusal for the caller. */
-export function written(write, what = "state, timers and messages can be written") {
+export function written(write, what = WRITTEN) {
   expectCall(what);
   try {
     return write();
   } catch (error) {
-    switch (error?.payload?.tag) {
-      case "too-large":
-        throw fromHost(new Invalid(wordsOf(error.payload)));
-      case "invalid":
-      case "refused":
-      case "quota-exceeded":
-      case "closed":
-        throw fromHost(new Failed(wordsOf(error.payload)));
-      default:
-        throw error;
-    }
+    throw refusalOf(error);
+  }
+}
+
+/** Converts the host's error for a write. Frequent writes call this themselves, because `written` costs a closure. */
+export function refusalOf(error) {
+  switch (error?.payload?.tag) {
+    case "too-large":
+      return fromHost(new Invalid(wordsOf(error.payload)));
+    case "invalid":
+    case "refused":
+    case "quota-exceeded":
+    case "closed":
+      return fromHost(new Failed(wordsOf(error.payload)));
+    default:
+      return error;
   }
 }
 

@@ -35,6 +35,17 @@ it("a class rejects every value that JSON changes, wherever it is used", async (
   }
 });
 
+it("a value that is too deep to read back is rejected", async () => {
+  const nested = (depth, wrap) => Array.from({ length: depth }).reduce(wrap, 1);
+  for (const wrap of [(inner) => [inner], (inner) => ({ inner })]) {
+    const value = nested(1000, wrap);
+    assert.equal(await use((self) => (self.state.set("a", value), JSON.stringify(self.state.get("a")))), JSON.stringify(value));
+    for (const action of USES) {
+      for (const depth of [1001, 100_000]) await assert.rejects(use(action, nested(depth, wrap)), /nested more than 1000 levels/);
+    }
+  }
+});
+
 it("strict can only be true", async () => {
   const classWith = (strict) =>
     class extends Durable {

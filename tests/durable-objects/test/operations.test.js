@@ -126,6 +126,13 @@ describe("operating Durable Objects", () => {
     assert.deepEqual(await run("edited", ["get", "price"]), ["number 1.5"]);
   });
 
+  it("reads what the program's own SQL has written to the table of values", async () => {
+    const sql = (statement) => ["sql", "toArray", statement];
+    const get = ["get", "price"];
+    const results = await run("own SQL", ["put", "price", "number"], get, sql("UPDATE _cf_KV SET value = '7'; SELECT 1"), get);
+    assert.deepEqual([results[1], results[3]], ["number 1.5", "number 7"]);
+  });
+
   it("restores values and the alarm from a backup after deleteAll", async () => {
     await run("deleted", ["put", "price", "number"], ["setAlarm", FUTURE]);
     await cluster.command("backup", scratch);

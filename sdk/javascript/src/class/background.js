@@ -52,7 +52,9 @@ export class Background {
     const running = work();
     if (running instanceof Promise) this.#arm();
     const result = await running;
-    await this.#finishWork(call);
+    await whenIdle();
+    if (RequestQueue.isBusy(call)) await this.#finishWork(call);
+    else this.#park(call);
     if (this.#parked.size > TIMEOUTS_MAX) throw new RangeError(`an object can have ${TIMEOUTS_MAX} pending timeouts: clear those that it does not need, or use timers`);
     this.#setTimer();
     return result;
@@ -71,8 +73,15 @@ export class Background {
       this.#arm();
       await requests;
     }
+    this.#park(call);
+  }
+
+  /** @param {import("../call.js").Call} call */
+  #park(call) {
     this.#alarm?.close();
-    for (const timeout of pendingTimeouts(call)) timeout.park(this.#parked);
+    this.#alarm = undefined;
+    const timeouts = pendingTimeouts(call);
+    if (timeouts.length > 0) for (const timeout of timeouts) timeout.park(this.#parked);
   }
 
   /**
@@ -127,6 +136,7 @@ export class Background {
   }
 
   #earliest() {
+    if (this.#parked.size === 0) return undefined;
     let earliest;
     for (const timeout of this.#parked) if (earliest === undefined || timeout.due < earliest.due) earliest = timeout;
     return earliest;

@@ -176,7 +176,7 @@ function argumentsOf(invocation, isQuery) {
   const text = isInUrl ? (invocation.params.args ?? "") : decode(request.body);
   const values = parseArguments(text);
   // A timer or a message has been accepted already, and has no caller that could correct it.
-  if (!from.startsWith("timer") && !from.startsWith("message")) expectExactIntegers(text ?? "");
+  if (from === "" || (!from.startsWith("timer") && !from.startsWith("message"))) expectExactIntegers(text ?? "");
   return values;
 }
 
@@ -204,7 +204,7 @@ function runMethod(session, invocation) {
   invocation.isRejected = false;
   const isQuery = method.kind === "query";
   session.reader = isQuery ? `the query ${method.name}` : invocation.isInterruptCheck ? "authorize" : undefined;
-  if (session.definition.hasAuthorize && !/^(timer|message|question)/.test(from)) {
+  if (session.definition.hasAuthorize && (from === "" || !/^(timer|message|question)/.test(from))) {
     for (const name of method.authorizedAs) authorize(session, invocation, name);
   }
   const given = argumentsOf(invocation, isQuery);
@@ -250,12 +250,13 @@ function runHook(session, invocation) {
  */
 function callHook(session, invocation) {
   const { hook, from, request, isInterruptCheck } = invocation;
-  const [object, id] = [objectOf(session), from.slice("socket ".length)];
+  const object = objectOf(session);
+  const id = from.slice("socket ".length);
   // A check precedes the node's own test, and `onReset` may have closed the socket after that test.
   const mayBeClosed = isInterruptCheck || (session.background !== undefined && hook !== "close");
   if (mayBeClosed && socketsOf(session).get(id) === undefined) return EMPTY;
   const socket = socketsOf(session).handle(id, hook === "close" ? request.body : undefined);
-  const data = hook !== "message" || invocation.header("shardloom-frame") === "binary" ? request.body : decode(request.body);
+  const data = hook !== "message" || invocation.isBinary ? request.body : decode(request.body);
   if (isInterruptCheck) return frameReply(Boolean(object.isInterrupt?.(socket, data)));
   let result;
   if (hook === "connect") result = object.onConnect?.(socket);
@@ -266,19 +267,17 @@ function callHook(session, invocation) {
 }
 
 /**
- * Lets the work that a method has not awaited finish while it can still use the object.
+ * Returns the running call if it must finish the work that its method has not awaited.
  *
  * @param {Session} session
  * @param {Invocation} invocation
- * @param {Reply | Promise<Reply>} reply
- * @returns {Reply | Promise<Reply>}
  */
-function withUnawaitedWork(session, { request }, reply) {
+function strictCall(session, { request }) {
   const call = owningCall();
-  if (call === undefined) return reply;
+  if (call === undefined) return undefined;
   // A query changes nothing, and a workflow's steps have their own rules.
   if (session.reader !== undefined || (session.definition.isWorkflow && request.method.startsWith("$"))) call.isStrict = false;
-  return call.isStrict ? Promise.resolve(reply).then((value) => call.finish()?.then(() => value) ?? value) : reply;
+  return call.isStrict ? call : undefined;
 }
 
 /**
@@ -308,6 +307,19 @@ export function handlerFor(definition) {
     fail(error, isRejected);
   }
 
+  /** @type {(session: Session, pending: Reply | Promise<Reply>, call: import("../call.js").Call | undefined) => Promise<Reply>} */
+  async function complete(session, pending, call) {
+    try {
+      const reply = await pending;
+      // Work that the method has not awaited finishes while it can still use the object.
+      const unawaited = call?.finish();
+      if (unawaited !== undefined) await unawaited;
+      return succeed(session, reply);
+    } catch (error) {
+      return abort(session, error);
+    }
+  }
+
   return {
     /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
     handle(request) {
@@ -320,9 +332,9 @@ export function handlerFor(definition) {
       if (invocation.hasCheckpoint && request.method !== WAKE) Object.assign(owningCall() ?? {}, { hasCheckpoint: true });
       try {
         const isHook = invocation.hook !== undefined && request.method === "";
-        const reply = withUnawaitedWork(session, invocation, isHook ? runHook(session, invocation) : runMethod(session, invocation));
-        if (!(reply instanceof Promise)) return succeed(session, reply);
-        return reply.then((value) => succeed(session, value)).catch((error) => abort(session, error));
+        const reply = isHook ? runHook(session, invocation) : runMethod(session, invocation);
+        const call = strictCall(session, invocation);
+        return call === undefined && !(reply instanceof Promise) ? succeed(session, reply) : complete(session, reply, call);
       } catch (error) {
         // A new session may have unsaved writes from its constructor.
         if (invocation.isRejected && session === previous) resident = session;

@@ -1,8 +1,9 @@
 // The JSON encoding of arguments, results, events and state.
 
 import { Invalid } from "../failure.js";
+import { NESTING_MAX, tooDeep } from "../nesting.js";
 import { decode } from "../utf8.js";
-import { findChange, isPlain } from "./plain-values.js";
+import { TOO_DEEP, findChange, isPlain } from "./plain-values.js";
 
 /** Every integer of up to 15 digits survives parsing. */
 const LONG_DIGITS = /\d{16}/;
@@ -18,6 +19,7 @@ const LITERAL = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
 function expectJson(value, subject) {
   const change = findChange(value);
   if (change === undefined) return;
+  if (change.problem === TOO_DEEP) throw tooDeep(subject);
   throw new TypeError(`${subject} must be JSON, but ${change.path === "" ? "it" : `the value at ${change.path}`} is ${change.problem}`);
 }
 
@@ -29,15 +31,8 @@ function expectJson(value, subject) {
  * @returns {string}
  */
 export function stringify(value, subject) {
-  let text;
-  try {
-    text = JSON.stringify(value);
-  } catch (error) {
-    expectJson(value, subject);
-    throw error;
-  }
-  if (text === undefined || !isPlain(value)) expectJson(value, subject);
-  return text;
+  if (value === undefined || !isPlain(value, NESTING_MAX)) expectJson(value, subject);
+  return JSON.stringify(value);
 }
 
 /**
@@ -85,7 +80,7 @@ export function parseArguments(text) {
  * @param {string} text Valid JSON.
  */
 export function expectExactIntegers(text) {
-  if (!LONG_DIGITS.test(text)) return;
+  if (text.length < 16 || !LONG_DIGITS.test(text)) return;
   for (const [literal] of text.matchAll(LITERAL)) {
     if (literal.length < 16 || !/^-?\d+$/.test(literal) || String(Number(literal)) === literal) continue;
     throw new Invalid(`the integer ${literal.slice(0, 40)} would become ${Number(literal)} in JavaScript: send it as a string`);

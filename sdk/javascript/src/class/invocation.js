@@ -18,6 +18,8 @@ export class Invocation {
   /** Whether the method is unknown or `authorize` has denied the caller, so that no method has run. */
   isRejected = false;
   isInterruptCheck = false;
+  /** Whether the body is a binary WebSocket message. */
+  isBinary = false;
   /** @type {"failed" | "rejected" | "stalled" | undefined} The value of `shardloom-outcome` in the reply. */
   outcome;
 
@@ -35,6 +37,7 @@ export class Invocation {
       else if (name === "shardloom-query") this.isQuery = header[1] === "true";
       else if (name === "shardloom-params") this.search = header[1];
       else if (name === "shardloom-socket") this.hook = header[1];
+      else if (name === "shardloom-frame") this.isBinary = header[1] === "binary";
       else if (name === "shardloom-resident") this.isResident = header[1] === "true";
       else if (name === "shardloom-checkpoint") this.hasCheckpoint = header[1] === "true";
       else if (name === "shardloom-interrupt") this.isInterruptCheck = header[1] === "check";

@@ -1,5 +1,10 @@
 // Finds the parts of a value that would not come back from JSON as they were.
 
+import { NESTING_MAX } from "../nesting.js";
+
+/** The problem of a value that exceeds `NESTING_MAX`. */
+export const TOO_DEEP = "too deep";
+
 const { getPrototypeOf, prototype: OBJECT } = Object;
 
 /** @type {Record<string, string>} */
@@ -13,20 +18,21 @@ const ADVICE = {
 };
 
 /**
- * The fast check: returns whether a value has only plain objects, arrays and JSON's primitives. It must have no cycle.
+ * The fast check: returns whether a value has only plain objects, arrays and JSON's primitives.
  *
  * @param {unknown} value
+ * @param {number} levels The deepest nesting to accept. A cycle exceeds it.
  * @returns {boolean}
  */
-export function isPlain(value) {
+export function isPlain(value, levels) {
   if (typeof value !== "object") return typeof value === "string" || typeof value === "boolean" || value === undefined || Number.isFinite(value);
   if (value === null) return true;
-  if ("toJSON" in value) return false;
+  if (levels === 0 || "toJSON" in value) return false;
   const parts = Array.isArray(value) ? value : getPrototypeOf(value) === OBJECT ? Object.values(value) : undefined;
   if (parts === undefined) return false;
   for (let index = parts.length; index-- > 0; ) {
     const part = parts[index];
-    if (typeof part !== "string" && !(typeof part === "number" && part - part === 0) && !isPlain(part)) return false;
+    if (typeof part !== "string" && !(typeof part === "number" && part - part === 0) && !isPlain(part, levels - 1)) return false;
   }
   return true;
 }
@@ -75,7 +81,7 @@ export function findChange(value, path = "", parents = []) {
   const problem = parents.includes(value) ? "a circular reference" : problemOf(value);
   if (problem !== undefined) return { path, problem };
   if (typeof value !== "object" || value === null) return undefined;
-  parents.push(value);
+  if (parents.push(value) > NESTING_MAX) return { path, problem: TOO_DEEP };
   for (const [name, part] of Object.entries(value)) {
     const change = findChange(part, Array.isArray(value) ? `${path}[${name}]` : `${path}.${name}`, parents);
     if (change !== undefined) return change;

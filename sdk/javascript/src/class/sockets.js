@@ -115,7 +115,7 @@ class Socket {
 }
 
 /** @param {Socket | string | (Socket | string)[]} sockets */
-const idsOf = (sockets) => [sockets].flat().map((socket) => (typeof socket === "string" ? socket : socket.id));
+const idsOf = (sockets) => (Array.isArray(sockets) ? sockets : [sockets]).map((socket) => (typeof socket === "string" ? socket : socket.id));
 
 class Sockets {
   #session;

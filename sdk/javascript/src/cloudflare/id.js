@@ -25,31 +25,28 @@ function withChecksum(className, digits) {
 export let keyOf;
 
 export class DurableObjectId {
-  #className;
-  #digits;
+  #key;
 
   static {
-    keyOf = (id) => `${id.#className}/${id.#digits}`;
+    keyOf = (id) => id.#key;
   }
 
   /**
-   * @param {string} className
-   * @param {string} digits
+   * @param {string} key
    * @param {string} [name]
    */
-  constructor(className, digits, name) {
-    this.#className = className;
-    this.#digits = digits;
+  constructor(key, name) {
+    this.#key = key;
     this.name = name;
   }
 
   /** @param {DurableObjectId} other */
   equals(other) {
-    return this.#digits === other.#digits;
+    return this.#key === other.#key;
   }
 
   toString() {
-    return this.#digits;
+    return this.#key.slice(this.#key.indexOf("/") + 1);
   }
 
   get [Symbol.toStringTag]() {
@@ -57,11 +54,11 @@ export class DurableObjectId {
   }
 }
 
-/** @type {(className: string, name: string) => DurableObjectId} */
-export const idFromName = (className, name) => new DurableObjectId(className, withChecksum(className, hash(className, name)), name);
+/** @type {(className: string, name: string) => string} */
+export const keyOfName = (className, name) => `${className}/${withChecksum(className, hash(className, name))}`;
 
 /** @param {string} className */
-export const newUniqueId = (className) => new DurableObjectId(className, withChecksum(className, randomKey(UNIQUE_DIGITS / 2).toHex()));
+export const newUniqueId = (className) => new DurableObjectId(`${className}/${withChecksum(className, randomKey(UNIQUE_DIGITS / 2).toHex())}`);
 
 /** @type {(className: string, text: string) => boolean} */
 export const isId = (className, text) => text.length === ID_DIGITS && text === withChecksum(className, text);
@@ -71,5 +68,5 @@ export function idFromString(className, text) {
   const digits = text.toLowerCase();
   if (!/^[0-9a-f]{64}$/.test(digits)) throw new TypeError("Invalid Durable Object ID: must be 64 hex digits");
   if (!isId(className, digits)) throw new TypeError("Durable Object ID is not valid for this namespace.");
-  return new DurableObjectId(className, digits);
+  return new DurableObjectId(`${className}/${digits}`);
 }

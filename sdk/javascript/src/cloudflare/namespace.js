@@ -1,9 +1,14 @@
 // The binding of a Durable Object class.
 
 import { log } from "../log.js";
-import { DurableObjectId, idFromName, idFromString, keyOf, newUniqueId } from "./id.js";
+import { DurableObjectId, idFromString, keyOf, keyOfName, newUniqueId } from "./id.js";
 import { createStub } from "./stub.js";
 import { unsupported } from "./unsupported.js";
+
+/** Maximum names per namespace whose keys are remembered, which saves two hashes each. They take up to 200 KiB. */
+const CACHED_NAMES_MAX = 512;
+/** The keys of longer names, in characters, are not remembered. */
+const CACHED_NAME_LENGTH_MAX = 128;
 
 /** The options of a stub that have no effect, and that this instance has not yet reported. */
 const unreportedOptions = new Set(["locationHint", "routingMode", "retry", "version"]);
@@ -11,7 +16,7 @@ const unreportedOptions = new Set(["locationHint", "routingMode", "retry", "vers
 /**
  * These options are only advisory, so they cause a warning instead of an error.
  *
- * @param {Record<string, unknown>} [options]
+ * @param {Record<string, unknown> | null} options
  */
 function reportIgnored(options) {
   for (const name of unreportedOptions) {
@@ -21,6 +26,8 @@ function reportIgnored(options) {
 
 export class DurableObjectNamespace {
   #className;
+  /** @type {Map<string, string> | undefined} */
+  #keysByName;
 
   /** @param {string} className */
   constructor(className) {
@@ -29,7 +36,16 @@ export class DurableObjectNamespace {
 
   /** @param {string} name */
   idFromName(name) {
-    return idFromName(this.#className, `${name}`);
+    const text = `${name}`;
+    return new DurableObjectId(this.#keysByName?.get(text) ?? this.#deriveKey(text), text);
+  }
+
+  /** @param {string} name */
+  #deriveKey(name) {
+    const key = keyOfName(this.#className, name);
+    if (this.#keysByName === undefined || this.#keysByName.size === CACHED_NAMES_MAX) this.#keysByName = new Map();
+    if (name.length <= CACHED_NAME_LENGTH_MAX) this.#keysByName.set(name, key);
+    return key;
   }
 
   /** @param {string} text */
@@ -48,7 +64,7 @@ export class DurableObjectNamespace {
    * @param {Record<string, unknown>} [options]
    */
   get(id, options) {
-    reportIgnored(options);
+    if (options !== undefined) reportIgnored(options);
     if (!(id instanceof DurableObjectId)) throw new TypeError("Failed to execute 'get' on 'DurableObjectNamespace': parameter 1 is not of type 'DurableObjectId'.");
     if (!keyOf(id).startsWith(`${this.#className}/`)) throw new TypeError("Durable Object ID is not valid for this namespace.");
     return createStub(id);
@@ -59,7 +75,8 @@ export class DurableObjectNamespace {
    * @param {Record<string, unknown>} [options]
    */
   getByName(name, options) {
-    return this.get(this.idFromName(name), options);
+    if (options !== undefined) reportIgnored(options);
+    return createStub(this.idFromName(name));
   }
 
   /** @param {string} [name] */

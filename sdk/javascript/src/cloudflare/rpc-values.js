@@ -1,8 +1,10 @@
 // The arguments and results of RPC. Besides cloneable data, each can be a `Request`, `Response` or `Headers`.
 
+import { encode } from "../utf8.js";
 import { Headers, headersOfPairs, pairsOfHeaders } from "../web/headers.js";
 import { Request, cfOf } from "../web/request.js";
 import { Response } from "../web/response.js";
+import { isJsonPrimitive } from "./serialization.js";
 import { unsupported } from "./unsupported.js";
 import { encodeMessage, readBody } from "./wire.js";
 
@@ -31,16 +33,21 @@ async function extractHttpValues(given) {
 /**
  * Encodes a message with RPC values. Unless there are bodies to read, it copies them before it returns.
  *
- * @param {object} head
- * @param {unknown[]} values
+ * @param {{ values: unknown[] } & Record<string, unknown>} head Its other fields must be JSON.
  */
-export function encodeValues(head, values) {
-  if (!values.some(isHttpValue)) return encodeMessage({ ...head, values });
+export function encodeValues(head) {
+  const { values } = head;
+  if (values.every(isJsonPrimitive)) return encode(JSON.stringify(head));
+  if (!values.some(isHttpValue)) return encodeMessage(head);
   return extractHttpValues(values).then((extracted) => encodeMessage({ ...head, ...extracted }));
 }
 
+/** @param {unknown} result */
+export const encodeResult = (result) => encodeValues({ values: result === undefined ? [] : [result] });
+
 /** @param {{ values: unknown[], http?: HttpValue[] }} head */
-export function valuesOf({ values, http = [] }) {
+export function valuesOf({ values, http }) {
+  if (http === undefined) return values;
   for (const value of http) {
     const init = { ...value, headers: headersOfPairs(value.headers) };
     if (value.type === "Request") values[value.index] = new Request(value.url, init);

@@ -6,8 +6,12 @@
 /// <reference lib="esnext.typedarrays" />
 /// <reference path="../engine.d.ts" />
 
-/** @typedef {{ positions: Map<object, number>, rejectsInstances: boolean }} Encoding */
+import { NESTING_MAX, tooDeep } from "../nesting.js";
 
+/** @typedef {{ positions: Map<object, number>, rejectsInstances: boolean, levelsLeft: number }} Encoding */
+
+/** A message has its values in a list in its head. */
+const MESSAGE_LEVELS = 2;
 const ERRORS = ["Error", "EvalError", "RangeError", "ReferenceError", "SyntaxError", "TypeError", "URIError"];
 
 /** @type {(type: string, content?: unknown) => object} */
@@ -20,11 +24,23 @@ function notCloneable(type) {
 }
 
 /**
+ * Returns whether a value is a primitive that JSON keeps as it is.
+ *
+ * @param {unknown} value
+ */
+export function isJsonPrimitive(value) {
+  if (typeof value === "number") return value - value === 0 && (value !== 0 || 1 / value > 0);
+  return typeof value === "string" || typeof value === "boolean" || value === null;
+}
+
+/**
  * @param {unknown} value
  * @param {"storage" | "rpc"} [purpose] Storage keeps the fields of a class instance, but RPC rejects it.
  */
 export function serialize(value, purpose = "storage") {
-  return JSON.stringify(encode(value, { positions: new Map(), rejectsInstances: purpose === "rpc" }));
+  if (isJsonPrimitive(value)) return JSON.stringify(value);
+  const isRpc = purpose === "rpc";
+  return JSON.stringify(encode(value, { positions: new Map(), rejectsInstances: isRpc, levelsLeft: NESTING_MAX + (isRpc ? MESSAGE_LEVELS : 0) }));
 }
 
 /** @param {string} text */
@@ -33,40 +49,81 @@ export function deserialize(text) {
   return text.includes('"$"') ? decode(parsed, []) : parsed;
 }
 
-/** @type {(value: unknown, encoding: Encoding) => unknown} */
-function encode(value, encoding) {
-  if (typeof value === "string" || typeof value === "boolean" || value === null) return value;
-  if (Object.is(value, -0)) return tagged("number", "-0");
-  if (typeof value === "number") return Number.isFinite(value) ? value : tagged("number", String(value));
+/** @param {unknown} value Anything but an object. */
+function encodePrimitive(value) {
+  if (isJsonPrimitive(value)) return value;
+  if (typeof value === "number") return tagged("number", value === 0 ? "-0" : String(value));
   if (value === undefined) return tagged("undefined");
   if (typeof value === "bigint") return tagged("bigint", String(value));
-  if (typeof value !== "object") throw notCloneable(typeof value);
-
-  const position = encoding.positions.get(value);
-  if (position !== undefined) return tagged("Reference", position);
-  encoding.positions.set(value, encoding.positions.size);
-  if (Array.isArray(value)) return encodeArray(value, encoding);
-  const prototype = Object.getPrototypeOf(value);
-  return prototype === Object.prototype || prototype === null ? encodeFields(value, encoding) : encodeInstance(value, encoding);
+  throw notCloneable(typeof value);
 }
 
-/** @type {(entries: [unknown, unknown][], encoding: Encoding) => unknown[][]} */
-const encodeEntries = (entries, encoding) => entries.map(([key, value]) => [encode(key, encoding), encode(value, encoding)]);
+/** @type {(value: unknown, encoding: Encoding) => unknown} */
+function encode(value, encoding) {
+  if (typeof value !== "object" || value === null) return encodePrimitive(value);
+  const { positions } = encoding;
+  const position = positions.get(value);
+  if (position !== undefined) return tagged("Reference", position);
+  positions.set(value, positions.size);
+  if (encoding.levelsLeft-- === 0) throw tooDeep("the value");
+  let encoded;
+  if (Array.isArray(value)) {
+    encoded = encodeArray(value, encoding);
+  } else {
+    const prototype = Object.getPrototypeOf(value);
+    encoded = prototype === Object.prototype || prototype === null ? encodeFields(value, encoding) : encodeInstance(value, encoding);
+  }
+  encoding.levelsLeft++;
+  return encoded;
+}
+
+/**
+ * Encodes the elements of a new array in place. Most are strings and ordinary numbers, which need no call.
+ *
+ * @type {(items: unknown[], encoding: Encoding) => unknown[]}
+ */
+function encodeItems(items, encoding) {
+  for (let index = 0; index < items.length; index++) {
+    const item = items[index];
+    if (typeof item !== "string" && !(typeof item === "number" && item / item === 1)) items[index] = encode(item, encoding);
+  }
+  return items;
+}
+
+/** @type {(entries: unknown[][], encoding: Encoding) => unknown[][]} */
+function encodeEntries(entries, encoding) {
+  for (const entry of entries) encodeItems(entry, encoding);
+  return entries;
+}
+
+/**
+ * Returns whether an array has no holes and no other properties.
+ *
+ * @param {unknown[]} array
+ * @param {number} propertyCount
+ */
+function isDense(array, propertyCount) {
+  // `includes` finds a hole too, and is much faster than listing the keys.
+  return propertyCount === array.length && (!array.includes(undefined) || Object.keys(array).at(-1) === String(array.length - 1));
+}
 
 /** @type {(array: unknown[], encoding: Encoding) => unknown} */
 function encodeArray(array, encoding) {
-  const keys = Object.keys(array);
-  const isDense = keys.length === array.length && (keys.length === 0 || keys.at(-1) === String(array.length - 1));
-  if (isDense) return Array.from(array, (item) => encode(item, encoding));
-  return tagged("Array", [array.length, encodeEntries(Object.entries(array), encoding)]);
+  const items = Object.values(array);
+  return isDense(array, items.length) ? encodeItems(items, encoding) : tagged("Array", [array.length, encodeEntries(Object.entries(array), encoding)]);
 }
 
 /** @type {(object: object, encoding: Encoding) => unknown} */
 function encodeFields(object, encoding) {
   if (Object.hasOwn(object, "$") || Object.hasOwn(object, "__proto__")) return tagged("Object", encodeEntries(Object.entries(object), encoding));
   /** @type {Record<string, unknown>} */
-  const fields = {};
-  for (const key of Object.keys(object)) fields[key] = encode(Reflect.get(object, key), encoding);
+  const fields = { ...object };
+  const keys = Object.keys(fields);
+  for (let index = 0; index < keys.length; index++) {
+    const key = /** @type {string} */ (keys[index]);
+    const field = fields[key];
+    if (typeof field !== "string" && !(typeof field === "number" && field / field === 1)) fields[key] = encode(field, encoding);
+  }
   return fields;
 }
 
@@ -74,8 +131,8 @@ function encodeFields(object, encoding) {
 function encodeInstance(value, encoding) {
   if (value instanceof Date) return tagged("Date", encode(value.getTime(), encoding));
   if (value instanceof RegExp) return tagged("RegExp", [value.source, value.flags]);
-  if (value instanceof Map) return tagged("Map", encodeEntries([...value], encoding));
-  if (value instanceof Set) return tagged("Set", Array.from(value, (item) => encode(item, encoding)));
+  if (value instanceof Map) return tagged("Map", encodeEntries(Array.from(value, (entry) => [entry[0], entry[1]]), encoding));
+  if (value instanceof Set) return tagged("Set", encodeItems([...value], encoding));
   if (value instanceof ArrayBuffer) return tagged("ArrayBuffer", new Uint8Array(value).toBase64());
   if (value instanceof DOMException) return tagged("DOMException", [value.message, value.name]);
   if (value instanceof Error) return encodeError(value, encoding);
@@ -103,7 +160,12 @@ function decode(node, objects) {
   if (typeof node !== "object" || node === null) return node;
   if (node.$ === undefined) {
     objects.push(node);
-    for (const key of Object.keys(node)) node[key] = decode(node[key], objects);
+    const keys = Array.isArray(node) ? undefined : Object.keys(node);
+    const { length } = keys ?? node;
+    for (let index = 0; index < length; index++) {
+      const key = keys?.[index] ?? index;
+      if (typeof node[key] === "object") node[key] = decode(node[key], objects);
+    }
     return node;
   }
   const { $: type, v: content } = node;

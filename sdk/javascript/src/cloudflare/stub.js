@@ -53,7 +53,7 @@ class Channel {
    * @param {unknown[] | null} args Null to read a property.
    */
   async invoke(member, args) {
-    const reply = await this.#send("rpc", encodeValues({ name: this.#id.name, member, isCall: args !== null }, args ?? []));
+    const reply = await this.#send("rpc", encodeValues({ name: this.#id.name, member, isCall: args !== null, values: args ?? [] }));
     const [value] = valuesOf(reply.head);
     // Callers may declare the result with `using`.
     if (isObject(value)) Object.defineProperty(value, Symbol.dispose, { value: ignore, configurable: true, writable: true });

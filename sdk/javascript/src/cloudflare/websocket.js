@@ -53,6 +53,11 @@ class SocketState {
     else this.#buffered.push(operation);
   }
 
+  /** @param {string | Uint8Array} data */
+  sendWhenBound(data) {
+    this.whenBound((connection) => connection.send(data));
+  }
+
   /** @param {Connection} connection */
   bind(connection) {
     this.connection = connection;
@@ -107,10 +112,12 @@ export class WebSocket extends EventTarget {
 
   /** @param {unknown} message */
   send(message) {
-    if (!this.#state.isAccepted) throw new TypeError("You must call one of accept() or state.acceptWebSocket() on this WebSocket before sending messages.");
-    if (this.#state.hasSentClose) throw new TypeError("Can't call WebSocket send() after close().");
-    const data = viewOf(message)?.slice() ?? `${message}`;
-    this.#state.whenBound((connection) => connection.send(data));
+    const state = this.#state;
+    if (!state.isAccepted) throw new TypeError("You must call one of accept() or state.acceptWebSocket() on this WebSocket before sending messages.");
+    if (state.hasSentClose) throw new TypeError("Can't call WebSocket send() after close().");
+    const data = typeof message === "string" ? message : (viewOf(message) ?? `${message}`);
+    if (state.connection === undefined) state.sendWhenBound(data.slice());
+    else state.connection.send(data);
   }
 
   close(code = 1000, reason = "") {

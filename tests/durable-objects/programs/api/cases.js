@@ -110,6 +110,29 @@ export const CASES = {
     await storage.put("after", 1);
     return outcomeOf(() => transaction.put("rejected", 1));
   })), stored),
+  "repeated reads": inObject(async ({ storage }) => {
+    const list = [1];
+    await storage.put("list", list);
+    list.push(2);
+    (await storage.get("list")).push(3);
+    const seen = [await storage.get("list"), await storage.get("absent")];
+    for (const end of [(transaction) => transaction.rollback(), () => Promise.reject(new Error("failed")), () => {}]) {
+      await storage.transaction(async (transaction) => {
+        await transaction.put("absent", seen.length);
+        await transaction.delete("list");
+        seen.push(await transaction.get("list"), await transaction.get("absent"));
+        return end(transaction);
+      }).catch(nameOf);
+      seen.push(await storage.get("list"), await storage.get("absent"));
+    }
+    await storage.deleteAll();
+    return [...seen, await storage.get("absent")];
+  }),
+  "reads of many large values": inObject(({ storage: { kv } }) => {
+    const lengths = Array.from({ length: 60 }, (_, index) => (index * 7919) % 30_000);
+    for (const shift of [0, 1]) lengths.forEach((length, index) => kv.put(`${(index + shift) % 60}`, "x".repeat(length)));
+    return lengths.map((_, index) => kv.get(`${index}`).length);
+  }),
   "alarm retries": steps(inObject(({ storage }) => storage.setAlarm(1)), eventually(inObject(({ storage: { kv } }) => kv.get("runs")?.length === 3 && kv.get("runs")))),
   "alarm without a handler": async (_, env) => (await env.Legacy.getByName("a").fetch("http://object/")).json(),
 

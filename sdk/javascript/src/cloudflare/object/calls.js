@@ -6,13 +6,13 @@ import { headersOfPairs, pairsOfHeaders } from "../../web/headers.js";
 import { Request } from "../../web/request.js";
 import { Response } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
-import { encodeValues, valuesOf } from "../rpc-values.js";
+import { encodeResult, valuesOf } from "../rpc-values.js";
 import { encodeMessage, readBody } from "../wire.js";
 
 /** @import { RequestHead } from "../wire.js" */
 /** @import { Instance, Session } from "./session.js" */
 
-const RESERVED = ["alarm", "constructor", "dup", "webSocketClose", "webSocketError", "webSocketMessage"];
+const RESERVED = new Set(["alarm", "constructor", "dup", "webSocketClose", "webSocketError", "webSocketMessage"]);
 
 /** @type {(instance: Instance, head: RequestHead, body: Uint8Array | null) => Promise<Response>} */
 export async function fetchFrom(instance, { url, method, headers, cf }, body) {
@@ -37,7 +37,7 @@ function invoke(instance, { member, isCall }, args) {
   if (!(instance instanceof DurableObject)) {
     throw new TypeError("The receiving Durable Object does not support RPC, because its class was not declared with `extends DurableObject`.");
   }
-  if (RESERVED.includes(member)) throw new TypeError(`'${member}' is a reserved method and cannot be called over RPC.`);
+  if (RESERVED.has(member)) throw new TypeError(`'${member}' is a reserved method and cannot be called over RPC.`);
   // Fields, such as `env`, are private.
   const isExposed = member in Object.getPrototypeOf(instance) && !(member in Object.prototype);
   if (!isExposed) throw new TypeError(`The RPC receiver does not implement the method "${member}".`);
@@ -60,10 +60,11 @@ function encodeError(error) {
 
 /** @type {(session: Session, method: string, message: { head: any, body: Uint8Array | null }) => Promise<Uint8Array>} */
 export async function answerCall(session, method, { head, body }) {
-  const instance = await session.instance(head.name);
+  const instance = session.readyInstance(head.name) ?? (await session.instance());
   try {
     if (method === "fetch") return await encodeResponse(await fetchFrom(instance, head, body));
-    return await encodeValues({}, [await invoke(instance, head, valuesOf(head))]);
+    const reply = encodeResult(await invoke(instance, head, valuesOf(head)));
+    return reply instanceof Promise ? await reply : reply;
   } catch (error) {
     report("uncaught exception", error);
     return encodeError(error);

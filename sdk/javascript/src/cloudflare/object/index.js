@@ -6,7 +6,7 @@ import { fail } from "../../fail.js";
 import { Failed, Invalid } from "../../failure.js";
 import { report } from "../../mistake.js";
 import { encode } from "../../utf8.js";
-import { idFromName, isId, keyOf } from "../id.js";
+import { isId, keyOfName } from "../id.js";
 import { ALARM } from "../storage/alarm.js";
 import { decodeMessage } from "../wire.js";
 import { answerCall } from "./calls.js";
@@ -16,6 +16,8 @@ import { acceptHeaders, onClose, onConnect, onMessage, socketIdOf } from "./sock
 /** @typedef {Map<string, import("./session.js").ObjectClass>} Classes */
 
 const NO_BYTES = new Uint8Array();
+/** @type {[string, string][]} */
+const NO_HEADERS = [];
 
 /**
  * With this code, the node keeps the instance and its unsaved changes. No other failure starts with text of the program's.
@@ -39,9 +41,9 @@ function parseKey(classes, key) {
  * @param {Classes} classes
  * @param {string} name `CLASS/NAME`
  */
-function keyOfName(classes, name) {
+function lookUpKey(classes, name) {
   const { className, suffix } = parseKey(classes, name);
-  const key = keyOf(idFromName(className, suffix));
+  const key = keyOfName(className, suffix);
   // A script that converts twice would otherwise act on another object.
   if (isId(className, suffix)) throw notAnEvent(`${name} is already a key. If the program uses that ID as a name, its key is ${key}`);
   return key;
@@ -63,7 +65,7 @@ function messageOf({ hook, request }) {
   throw notAnEvent(`the method ${request.method} is for the Worker, and this body is not one of its messages`);
 }
 
-/** @type {(session: Session, invocation: Invocation, message: ReturnType<typeof messageOf>) => Promise<Uint8Array | void>} */
+/** @type {(session: Session, invocation: Invocation, message: ReturnType<typeof messageOf>) => Promise<Uint8Array | void> | void} */
 function runEvent(session, invocation, message) {
   const { hook, request } = invocation;
   if (message !== undefined) return answerCall(session, request.method, message);
@@ -93,29 +95,37 @@ export function serveObjects(exported) {
   /** @type {Session | undefined} */
   let resident;
 
-  /** @param {Invocation} invocation */
-  async function handle(invocation) {
-    const { hook, from, request } = invocation;
-    if (hook === "authorize") return { headers: acceptHeaders(invocation), body: NO_BYTES };
-    if (request.method === "key") return { headers: [], body: encode(`${keyOfName(classes, request.key)}\n`) };
-    expectEvent(invocation);
-    const message = messageOf(invocation);
-    const session = (resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined));
+  /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
+  async function handle(request) {
+    const invocation = new Invocation(request);
+    const { hook } = invocation;
+    /** @type {Session} */
+    let session;
+    /** @type {ReturnType<typeof messageOf>} */
+    let message;
+    try {
+      if (hook === "authorize") return { headers: acceptHeaders(invocation), body: NO_BYTES };
+      if (request.method === "key") return { headers: NO_HEADERS, body: encode(`${lookUpKey(classes, request.key)}\n`) };
+      expectEvent(invocation);
+      message = messageOf(invocation);
+      session = resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined);
+    } catch (error) {
+      fail(error);
+    }
     try {
       const body = (await session.run(() => runEvent(session, invocation, message))) ?? NO_BYTES;
-      const reply = session.alarm.takeFailureReply() ?? { headers: [], body };
+      while (session.isExtended) await session.runExtensions();
+      session.flush();
+      const reply = session.alarm.takeFailureReply() ?? { headers: NO_HEADERS, body };
       return session.background.hasTimeouts ? { ...reply, headers: [...reply.headers, [TIMEOUTS_HEADER, "pending"]] } : reply;
     } catch (error) {
       resident = undefined;
       // A trap makes the node retry a timer or a close hook. A rejection gives a caller the message.
-      if (from !== "") throw error;
+      if (invocation.from !== "") fail(error);
       report("the object was reset", error);
-      throw new Failed(`the object was reset: ${error}`);
+      fail(new Failed(`the object was reset: ${error}`));
     }
   }
 
-  return {
-    /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
-    handle: (request) => handle(new Invocation(request)).catch(fail),
-  };
+  return { handle };
 }

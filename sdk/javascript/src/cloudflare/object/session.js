@@ -6,7 +6,7 @@ import { log } from "../../log.js";
 import { savepointCount } from "../../sql/transaction.js";
 import { state } from "../../state.js";
 import { env } from "../bindings.js";
-import { DurableObjectId, idFromName, keyOf } from "../id.js";
+import { DurableObjectId, keyOf, keyOfName } from "../id.js";
 import { Alarm } from "../storage/alarm.js";
 import { isInsideTransaction } from "../storage/database.js";
 import { SocketRegistry } from "./sockets.js";
@@ -42,11 +42,10 @@ export class Session {
    * @param {string | undefined} connectingId
    */
   constructor(Class, key, connectingId) {
-    const [className = "", digits = ""] = key.split("/");
     this.#Class = Class;
     // An object that was restored under another key has the name of the original.
-    if (this.#storedName !== undefined && keyOf(idFromName(className, this.#storedName)) !== key) this.#storedName = undefined;
-    this.id = new DurableObjectId(className, digits, this.#storedName);
+    if (this.#storedName !== undefined && keyOfName(key.slice(0, key.indexOf("/")), this.#storedName) !== key) this.#storedName = undefined;
+    this.id = new DurableObjectId(key, this.#storedName);
     this.sockets = new SocketRegistry(connectingId);
   }
 
@@ -67,12 +66,17 @@ export class Session {
   }
 
   /**
-   * Returns the instance of the class, and constructs it on first use.
+   * Returns the instance of the class if an event can use it now. Otherwise the caller awaits `instance`.
    *
    * @param {string} [name] The name by which the caller has addressed the object.
    */
-  async instance(name) {
+  readyInstance(name) {
     this.id.name ??= name;
+    return this.#extensions.length === 0 ? this.#instance : undefined;
+  }
+
+  /** Returns the instance of the class, and constructs it on first use. */
+  async instance() {
     this.#instance ??= new this.#Class(new DurableObjectState(this), env);
     if (this.#extensions.length > 0) await this.#awaitExtensions();
     return this.#instance;
@@ -95,15 +99,26 @@ export class Session {
    * Runs an event, together with the background work that belongs to its call.
    *
    * @template T
-   * @param {() => Promise<T>} event
+   * @param {() => T | Promise<T>} event
    */
-  async run(event) {
+  run(event) {
     // As on workerd, an uncaught error leaves the earlier writes in place.
-    Object.assign(currentCall() ?? {}, { isStrict: false });
-    const result = await this.background.run(this.#backgroundHooks, event);
-    while (this.#extensions.length > 0) await this.background.run(this.#backgroundHooks, () => this.#awaitExtensions());
+    /** @type {import("../../call.js").Call} */ (currentCall()).isStrict = false;
+    return this.background.run(this.#backgroundHooks, event);
+  }
+
+  get isExtended() {
+    return this.#extensions.length > 0;
+  }
+
+  /** Runs the tasks that have extended the call. They may extend it again. */
+  runExtensions() {
+    return this.run(() => this.#awaitExtensions());
+  }
+
+  /** Writes what the call has changed only in memory. */
+  flush() {
     this.alarm.flush();
     this.sockets.flush();
-    return result;
   }
 }

@@ -40,7 +40,7 @@ export function acceptHeaders(invocation) {
 export async function onConnect(session, invocation) {
   const id = socketIdOf(invocation);
   const handshake = handshakeOf(invocation);
-  const instance = await session.instance(handshake.name);
+  const instance = session.readyInstance(handshake.name) ?? (await session.instance());
   try {
     const response = await fetchFrom(instance, handshake, null);
     if (response.status !== 101) {
@@ -59,13 +59,13 @@ export async function onConnect(session, invocation) {
   }
 }
 
-/** @type {(session: Session, invocation: Invocation) => Promise<void>} */
-export async function onMessage(session, invocation) {
+/** @type {(session: Session, invocation: Invocation) => Promise<void> | void} */
+export function onMessage(session, invocation) {
   const socket = session.sockets.find(socketIdOf(invocation));
   // A new instance may have closed the socket in this call.
   if (socket?.readyState !== READY_STATES.OPEN) return;
   const { body } = invocation.request;
-  const data = invocation.header("shardloom-frame") === "binary" ? body.slice().buffer : decode(body);
+  const data = invocation.isBinary ? body.slice().buffer : decode(body);
   const { record, connection } = stateOf(socket);
   if (record.tags === undefined) {
     const isBlob = typeof data !== "string" && socket.binaryType === "blob";
@@ -84,7 +84,7 @@ export async function onClose(session, invocation) {
   const socket = session.sockets.find(id);
   if (socket === undefined) return;
   const state = stateOf(socket);
-  session.sockets.closing = socket;
+  session.sockets.beginClose(socket);
   state.readyState = state.record.tags && state.readyState === READY_STATES.OPEN ? READY_STATES.CLOSING : READY_STATES.CLOSED;
   if (state.record.tags) await runHandler(session, "webSocketClose", [socket, NO_STATUS, "", true]);
   else dispatch(socket, new CloseEvent("close", { code: NO_STATUS, wasClean: true }));
@@ -94,9 +94,9 @@ export async function onClose(session, invocation) {
 
 /** @type {(session: Session, name: string, args: unknown[]) => Promise<void>} */
 async function runHandler(session, name, args) {
-  const instance = await session.instance();
+  const instance = session.readyInstance() ?? (await session.instance());
   try {
-    await instance[name]?.(...args);
+    await instance[name]?.apply(instance, args);
   } catch (error) {
     report(`uncaught exception in ${name}`, error);
   }

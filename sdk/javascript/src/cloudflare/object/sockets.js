@@ -30,7 +30,9 @@ export class SocketRegistry {
   #keepAlive;
   #lastPosition = 0;
   /** @type {WebSocket | undefined} The socket of the latest close hook. */
-  closing;
+  #closing;
+  /** @type {WebSocket[] | undefined} The result of `hibernating`, until a socket is added or closed. */
+  #hibernating;
   #storedAutoResponse = state.getText(AUTO_RESPONSE);
   /** @type {{ request: string, response: string } | undefined} */
   autoResponse = this.#storedAutoResponse && JSON.parse(this.#storedAutoResponse);
@@ -44,12 +46,13 @@ export class SocketRegistry {
     for (const { id } of host.all()) {
       if (id !== connectingId && this.find(id) === undefined) askToReconnect(id);
     }
-    this.#sockets = new Map([...this.#sockets].sort(([, one], [, other]) => positionOf(one) - positionOf(other)));
+    if (this.#sockets.size > 1) this.#sockets = new Map([...this.#sockets].sort(([, one], [, other]) => positionOf(one) - positionOf(other)));
   }
 
   /** @param {string} id */
   find(id) {
-    if (this.#sockets.has(id)) return this.#sockets.get(id);
+    const known = this.#sockets.get(id);
+    if (known !== undefined) return known;
     const record = state.getJson(recordKey(id));
     if (record === undefined) return undefined;
     const socket = new WebSocket(INTERNAL);
@@ -58,14 +61,27 @@ export class SocketRegistry {
     return socket;
   }
 
-  /** Lists the sockets, oldest first. As on workerd, that includes one whose close handler has yet to finish. */
-  list() {
-    return [...this.#sockets.values(), ...this.#unbound].filter((socket) => socket.readyState !== READY_STATES.CLOSED || socket === this.closing);
+  /**
+   * Lists the hibernating sockets, oldest first. As on workerd, that includes one whose close handler has yet to finish.
+   * The caller must not change the list.
+   */
+  hibernating() {
+    return (this.#hibernating ??= [...this.#sockets.values(), ...this.#unbound].filter((socket) => {
+      const { record, readyState } = stateOf(socket);
+      return record.tags !== undefined && (readyState !== READY_STATES.CLOSED || socket === this.#closing);
+    }));
   }
 
   /** @param {WebSocket} socket */
   addUnbound(socket) {
     this.#unbound.add(socket);
+    this.#hibernating = undefined;
+  }
+
+  /** @param {WebSocket} socket */
+  beginClose(socket) {
+    this.#closing = socket;
+    this.#hibernating = undefined;
   }
 
   /** @type {(id: string, socket: WebSocket) => void} */
@@ -84,8 +100,9 @@ export class SocketRegistry {
     record.position ??= this.#lastPosition + 1;
     this.#lastPosition = Math.max(this.#lastPosition, record.position);
     this.#sockets.set(id, socket);
+    this.#hibernating = undefined;
     stateOf(socket).bind({
-      send: (data) => host.send(id, data),
+      send: host.send.bind(undefined, id),
       close: (code, reason) => host.close(id, code, reason),
       save: () => {
         if (record.tags && this.#sockets.has(id)) state.setJson(recordKey(id), record);
@@ -96,6 +113,7 @@ export class SocketRegistry {
   /** @param {string} id */
   remove(id) {
     this.#sockets.delete(id);
+    this.#hibernating = undefined;
     if (!this.#listening.delete(id)) state.delete(recordKey(id));
     if (this.#listening.size > 0) return;
     this.#keepAlive?.close();
@@ -104,6 +122,7 @@ export class SocketRegistry {
 
   /** Makes all clients reconnect, so that they send the edits that a lost instance had not saved. */
   closeAll() {
+    this.#hibernating = undefined;
     for (const [id, socket] of this.#sockets) {
       stateOf(socket).readyState = READY_STATES.CLOSED;
       askToReconnect(id);
@@ -111,8 +130,11 @@ export class SocketRegistry {
   }
 
   flush() {
-    this.#unbound.clear();
-    const autoResponse = this.#sockets.size > 0 && this.autoResponse ? JSON.stringify(this.autoResponse) : undefined;
+    if (this.#unbound.size > 0) {
+      this.#unbound.clear();
+      this.#hibernating = undefined;
+    }
+    const autoResponse = this.autoResponse && this.#sockets.size > 0 ? JSON.stringify(this.autoResponse) : undefined;
     if (autoResponse === this.#storedAutoResponse) return;
     if (autoResponse === undefined) state.delete(AUTO_RESPONSE);
     else state.set(AUTO_RESPONSE, autoResponse, undefined);

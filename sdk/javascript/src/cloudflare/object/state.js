@@ -12,11 +12,13 @@ import { WebSocketRequestResponsePair, stateOf } from "../websocket.js";
 const TAGS_MAX = 10;
 const TAG_LENGTH_MAX = 256;
 
+const FACETS = unsupportedObject("ctx.facets");
+
 export class DurableObjectState {
   #session;
   exports = exports;
   props = {};
-  facets = unsupportedObject("ctx.facets");
+  facets = FACETS;
 
   /** @param {import("./session.js").Session} session */
   constructor(session) {
@@ -56,12 +58,11 @@ export class DurableObjectState {
 
   /** @param {string} [tag] */
   getWebSockets(tag) {
-    const sockets = this.#session.sockets.list().filter((socket) => {
-      const { tags } = stateOf(socket).record;
-      return tags !== undefined && (tag === undefined || tags.includes(`${tag}`));
-    });
+    const sockets = this.#session.sockets.hibernating();
     // This is workerd's order.
-    return tag === undefined ? sockets.reverse() : sockets;
+    if (tag === undefined) return sockets.slice().reverse();
+    const wanted = `${tag}`;
+    return sockets.filter((socket) => stateOf(socket).record.tags?.includes(wanted));
   }
 
   /** @param {WebSocket} socket */

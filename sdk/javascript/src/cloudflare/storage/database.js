@@ -9,11 +9,15 @@ import { context, owningCall } from "../../context.js";
 import { expectNotRolledBack, noteFailure, runTransaction, savepointCount } from "../../sql/transaction.js";
 import { expectCall } from "../../starting.js";
 import { viewOf } from "../../web/webidl.js";
+import { clearCache } from "./value-cache.js";
 
 /** @import { SqlError, SqlValue } from "shardloom:shard/sql@0.1.0" */
 
+/** @type {string[]} */
+const NO_NAMES = [];
+
 /** @type {(value: unknown) => SqlValue} */
-function toParameter(value) {
+export function toParameter(value) {
   if (typeof value === "string") return { tag: "text", val: value.toWellFormed() };
   // workerd binds integers as REAL too, which affects division and TEXT columns.
   if (typeof value === "number") return { tag: "real", val: value };
@@ -29,16 +33,36 @@ function errorOf({ name, message }) {
   return new Error(`${message}: ${primary}${name === primary ? "" : ` (extended: ${name})`}`);
 }
 
+export function expectStorage() {
+  expectCall("storage can be used");
+  if (savepointCount > 0) expectNotRolledBack();
+}
+
 /**
+ * Runs a statement that may change any table, including that of the key-value storage.
+ *
  * @param {string} statement
  * @param {unknown[]} [parameters]
  */
 export function run(statement, parameters = []) {
-  expectCall("storage can be used");
-  if (savepointCount > 0) expectNotRolledBack();
+  const values = parameters.map(toParameter);
+  clearCache();
+  return runKeepingCache(statement.toWellFormed(), values);
+}
+
+/**
+ * Runs one of the SDK's own statements. The caller updates the cache.
+ *
+ * @param {string} statement
+ * @param {SqlValue[]} [values]
+ */
+export function runKeepingCache(statement, values = []) {
+  expectStorage();
   try {
-    return execute(statement.toWellFormed(), parameters.map(toParameter), []);
+    return execute(statement, values, NO_NAMES);
   } catch (thrown) {
+    // SQLite may have rolled back a transaction that the program's own SQL had opened.
+    clearCache();
     const { payload } = Object(thrown);
     if (payload === undefined) throw thrown;
     const error = errorOf(payload);
@@ -49,6 +73,7 @@ export function run(statement, parameters = []) {
 
 /** @param {SqlValue} value */
 export function fromColumn({ val }) {
+  if (typeof val === "string") return val;
   if (typeof val === "bigint") return Number(val);
   return val instanceof Uint8Array ? val.slice().buffer : (val ?? null);
 }
@@ -68,7 +93,7 @@ export function atomically(body) {
   try {
     let result;
     // A returned promise must not keep the savepoint open.
-    runTransaction(() => void (result = body()), run);
+    runTransaction(() => void (result = body()), runKeepingCache);
     return result;
   } finally {
     context.current = frame;

@@ -9,7 +9,7 @@ import { whenIdle } from "../../call.js";
 import { context } from "../../context.js";
 import { runTransaction } from "../../sql/transaction.js";
 import { unsupported } from "../unsupported.js";
-import { atomically, dropSchema, isInsideTransaction, run } from "./database.js";
+import { atomically, dropSchema, isInsideTransaction, run, runKeepingCache } from "./database.js";
 import { KeyValueStorage, entriesOf } from "./key-value.js";
 import { SqlStorage } from "./sql.js";
 
@@ -118,7 +118,7 @@ async function transact(session, body) {
   }
 
   try {
-    return await runTransaction(runBody, run);
+    return await runTransaction(runBody, runKeepingCache);
   } catch (error) {
     afterRollback();
     throw error;

@@ -2,7 +2,10 @@
 
 import { encode } from "../../utf8.js";
 import { deserialize, serialize } from "../serialization.js";
-import { run } from "./database.js";
+import { expectStorage, runKeepingCache, toParameter } from "./database.js";
+import { cacheValue, cachedValues } from "./value-cache.js";
+
+/** @import { SqlValue } from "shardloom:shard/sql@0.1.0" */
 
 /** @typedef {{ start?: string, startAfter?: string, end?: string, prefix?: string, reverse?: boolean, limit?: number }} ListOptions */
 
@@ -13,11 +16,11 @@ const UPSERT = "INSERT INTO _cf_KV VALUES (?, ?) ON CONFLICT DO UPDATE SET value
  * Returns undefined if the table does not exist. The first write creates it, so that a read stores nothing.
  *
  * @param {string} statement
- * @param {unknown[]} parameters
+ * @param {SqlValue[]} values
  */
-function runIfCreated(statement, parameters) {
+function runIfCreated(statement, values) {
   try {
-    return run(statement, parameters);
+    return runKeepingCache(statement, values);
   } catch (error) {
     if (error instanceof Error && error.message.startsWith("no such table: _cf_KV")) return undefined;
     throw error;
@@ -26,12 +29,36 @@ function runIfCreated(statement, parameters) {
 
 /** @type {(clauses: string, parameters: unknown[]) => [string, unknown][]} */
 function select(clauses, parameters) {
-  const rows = runIfCreated(`SELECT key, value FROM _cf_KV ${clauses}`, parameters)?.rows ?? [];
+  const rows = runIfCreated(`SELECT key, value FROM _cf_KV ${clauses}`, parameters.map(toParameter))?.rows ?? [];
   return rows.map(([key, value]) => [String(key?.val), deserialize(String(value?.val))]);
 }
 
 /** @param {string[]} keys */
 export const entriesOf = (keys) => select(`WHERE key IN (${keys.map(() => "?")}) ORDER BY key`, keys.map(String));
+
+/**
+ * Returns a key as the table stores it, so that two spellings of one row share their cache entry.
+ *
+ * @param {unknown} key
+ */
+const storedKey = (key) => `${key}`.toWellFormed();
+
+/**
+ * Returns a key's serialized value, or null if it has none.
+ *
+ * @param {string} key
+ */
+function readText(key) {
+  const cached = cachedValues.get(key);
+  if (cached !== undefined) {
+    expectStorage();
+    return cached;
+  }
+  const column = runIfCreated("SELECT value FROM _cf_KV WHERE key = ?", [{ tag: "text", val: key }])?.rows[0]?.[0];
+  const text = column === undefined ? null : String(column.val);
+  cacheValue(key, text);
+  return text;
+}
 
 export class KeyValueStorage {
   #onWrite;
@@ -43,8 +70,8 @@ export class KeyValueStorage {
 
   /** @param {string} key */
   get(key) {
-    const text = runIfCreated("SELECT value FROM _cf_KV WHERE key = ?", [`${key}`])?.rows[0]?.[0]?.val;
-    return text === undefined ? undefined : deserialize(String(text));
+    const text = readText(storedKey(key));
+    return text === null ? undefined : deserialize(text);
   }
 
   /**
@@ -52,16 +79,23 @@ export class KeyValueStorage {
    * @param {unknown} value
    */
   put(key, value) {
-    const row = [`${key}`, serialize(value)];
+    const name = storedKey(key);
+    const text = serialize(value);
+    /** @type {SqlValue[]} */
+    const row = [{ tag: "text", val: name }, { tag: "text", val: text }];
     this.#onWrite();
-    if (runIfCreated(UPSERT, row)) return;
-    run(CREATE);
-    run(UPSERT, row);
+    if (runIfCreated(UPSERT, row) === undefined) {
+      runKeepingCache(CREATE);
+      runKeepingCache(UPSERT, row);
+    }
+    cacheValue(name, text);
   }
 
   /** @param {string} key */
   delete(key) {
-    const existed = runIfCreated("DELETE FROM _cf_KV WHERE key = ?", [`${key}`])?.changes === 1n;
+    const name = storedKey(key);
+    const existed = runIfCreated("DELETE FROM _cf_KV WHERE key = ?", [{ tag: "text", val: name }])?.changes === 1n;
+    cacheValue(name, null);
     if (existed) this.#onWrite();
     return existed;
   }

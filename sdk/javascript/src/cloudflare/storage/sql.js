@@ -2,7 +2,7 @@
 
 import { fromColumn, run } from "./database.js";
 
-/** @import { ResultSet } from "shardloom:shard/sql@0.1.0" */
+/** @import { ResultSet, SqlValue } from "shardloom:shard/sql@0.1.0" */
 
 const TRANSACTION_CONTROL = /^\s*(begin|commit|end|rollback|savepoint|release)\b/i;
 
@@ -16,7 +16,7 @@ const TOKEN = /--.*|\/\*[^]*?\*\/|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\w+|\S/g;
  * @param {unknown[]} parameters
  */
 function runScript(script, parameters) {
-  if (parameters.length === 0 || !/;\s*\S/.test(script)) return run(script, parameters);
+  if (parameters.length === 0 || !script.includes(";") || !/;\s*\S/.test(script)) return run(script, parameters);
   let lastStart = 0;
   let previous = "";
   for (const { 0: token, index } of script.matchAll(TOKEN)) {
@@ -28,18 +28,43 @@ function runScript(script, parameters) {
   return run(script.slice(lastStart), parameters);
 }
 
+/** The position in a result, which a cursor shares with its raw cursors. */
+class Rows {
+  position = 0;
+
+  /** @param {ResultSet} result */
+  constructor(result) {
+    this.result = result;
+  }
+
+  take() {
+    const { rows } = this.result;
+    return this.position < rows.length ? rows[this.position++] : undefined;
+  }
+
+  takeObject() {
+    const values = this.take();
+    if (values === undefined) return undefined;
+    const { columns } = this.result;
+    /** @type {Record<string, unknown>} */
+    const row = {};
+    for (let index = 0; index < columns.length; index++) row[/** @type {string} */ (columns[index])] = fromColumn(/** @type {SqlValue} */ (values[index]));
+    return row;
+  }
+}
+
 class RawCursor {
   #rows;
 
-  /** @param {Iterator<ResultSet["rows"][number]>} rows */
+  /** @param {Rows} rows */
   constructor(rows) {
     this.#rows = rows;
   }
 
   /** @returns {{ done: boolean, value?: unknown[] }} */
   next() {
-    const row = this.#rows.next();
-    return row.done ? { done: true } : { done: false, value: row.value.map(fromColumn) };
+    const values = this.#rows.take();
+    return values === undefined ? { done: true } : { done: false, value: values.map(fromColumn) };
   }
 
   static {
@@ -49,44 +74,39 @@ class RawCursor {
 }
 
 class Cursor {
-  #result;
-  #raw;
+  #rows;
 
   /** @param {ResultSet} result */
   constructor(result) {
-    this.#result = result;
-    this.#raw = new RawCursor(result.rows.values());
+    this.#rows = new Rows(result);
   }
 
   get columnNames() {
-    return this.#result.columns;
+    return this.#rows.result.columns;
   }
 
   /** The host does not count scanned rows, so this is the size of the result. */
   get rowsRead() {
-    return this.#result.rows.length;
+    return this.#rows.result.rows.length;
   }
 
   get rowsWritten() {
-    return Number(this.#result.changes);
+    return Number(this.#rows.result.changes);
   }
 
   raw() {
-    return this.#raw;
+    return new RawCursor(this.#rows);
   }
 
   next() {
-    const { value: values } = this.#raw.next();
-    if (values === undefined) return { done: true };
-    const { columns } = this.#result;
-    /** @type {Record<string, unknown>} */
-    const row = {};
-    for (let index = 0; index < columns.length; index++) row[/** @type {string} */ (columns[index])] = values[index];
-    return { done: false, value: row };
+    const value = this.#rows.takeObject();
+    return value === undefined ? { done: true } : { done: false, value };
   }
 
   toArray() {
-    return [...this];
+    const objects = [];
+    for (let row; (row = this.#rows.takeObject()) !== undefined; ) objects.push(row);
+    return objects;
   }
 
   one() {
