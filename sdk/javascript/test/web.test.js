@@ -11,6 +11,7 @@ import { crypto as ownCrypto } from "../src/web/crypto.js";
 import { Headers as OwnHeaders } from "../src/web/headers.js";
 import { Request as OwnRequest } from "../src/web/request.js";
 import { Response as OwnResponse } from "../src/web/response.js";
+import { ReadableStream as OwnStream } from "../src/web/streams.js";
 import { TextDecoder as OwnDecoder, TextEncoder as OwnEncoder } from "../src/web/text.js";
 import { URL as OwnURL, URLSearchParams as OwnParams } from "../src/web/url.js";
 import * as http from "../src/http.js";
@@ -142,10 +143,16 @@ test("a response is sent without hop-by-hop headers, and without a length that m
   const lengthOf = (body) => new Map(new OwnResponse(body, { headers })[TAKE_PARTS]().headers).get("content-length");
   assert.deepEqual(new OwnResponse("changed", { headers })[TAKE_PARTS](), { status: 200, headers: [["content-type", "a/b"]], body: "changed" });
   assert.deepEqual([new Uint8Array(3), new OwnResponse("abc").body, new Uint8Array(2), null].map(lengthOf), [undefined, undefined, "2", "2"]);
+  const upstream = new OwnResponse(new OwnStream(), { headers });
+  const forwarded = [upstream.body, new OwnStream()].map((stream) => new OwnResponse(stream, upstream).headers.get("content-length"));
+  assert.deepEqual(forwarded, ["2", null]);
 });
 
 test("as on workerd, a 204 response accepts an empty body, and Response.json accepts undefined", async () => {
-  for (const body of ["", new Uint8Array()]) assert.equal(new OwnResponse(body, { status: 204 }).body, null);
+  for (const body of ["", new Uint8Array()]) {
+    const response = new OwnResponse(body, { status: 204 });
+    assert.deepEqual([response.body, [...response.headers]], [null, []]);
+  }
   assert.throws(() => new OwnResponse("a", { status: 204 }), TypeError);
   assert.equal(await OwnResponse.json(undefined).text(), "undefined");
 });

@@ -1,7 +1,7 @@
 // The global `Response`.
 
 import { TAKE_PARTS } from "../chunks.js";
-import { HOP_BY_HOP } from "../header-pairs.js";
+import { HOP_BY_HOP, removePairs } from "../header-pairs.js";
 import { Body, extractBody, includeBody } from "./body.js";
 import { headersOfPairs, pairsOfInit } from "./headers.js";
 import { URL } from "./url.js";
@@ -80,7 +80,10 @@ export class Response {
     if (status !== undefined && status !== 200) this.#status = statusOf(status);
     if (statusText !== undefined && statusText !== "") this.#details = { ...DEFAULT_DETAILS, statusText: statusTextOf(statusText) };
     this.#pairs = headers === undefined ? [] : pairsOfInit(headers);
-    if (body !== null) this.#body = allowedBody(extractBody(body, this.#pairs), this.#status);
+    if (body === null) return;
+    this.#body = bodyFor(this.#status, body, this.#pairs);
+    // The length of another response does not apply to a stream that may have transformed its body.
+    if (this.#body?.stream && init instanceof Response && init.#body?.stream !== body) removePairs(this.#pairs, "content-length");
   }
 
   static error() {
@@ -98,7 +101,7 @@ export class Response {
     const text = value === undefined ? "undefined" : JSON.stringify(value);
     if (text === undefined) throw new TypeError(`${typeof value} cannot be serialized as JSON`);
     const response = new Response(null, init);
-    response.#body = allowedBody(extractBody(text, response.#pairs, JSON_TYPE), response.#status);
+    response.#body = bodyFor(response.#status, text, response.#pairs, JSON_TYPE);
     return response;
   }
 
@@ -176,12 +179,14 @@ function statusTextOf(given) {
 /**
  * As on workerd, a status that allows no body accepts an empty one.
  *
- * @param {Body} body
  * @param {number} status
+ * @param {unknown} init
+ * @param {Pairs} pairs
+ * @param {[string, string]} [textType]
  */
-function allowedBody(body, status) {
-  if (status === 200 || !BODILESS.includes(status)) return body;
-  if (!body.isEmpty) throw new TypeError(`a ${status} response cannot have a body`);
+function bodyFor(status, init, pairs, textType) {
+  if (status === 200 || !BODILESS.includes(status)) return extractBody(init, pairs, textType);
+  if (!extractBody(init, []).isEmpty) throw new TypeError(`a ${status} response cannot have a body`);
   return null;
 }
 
