@@ -106,6 +106,19 @@ test("forms are exchanged with Node.js as multipart", async () => {
   await assert.rejects(cut.formData(), /the closing boundary is missing/);
 });
 
+test("generated multipart forms keep their text and bytes", async () => {
+  const { below, chance, pick } = randomOf(1);
+  const text = () => Array.from({ length: below(5) }, () => pick(["a", "é", "😀", "\r\n", "--", '"', ";", " ", "\ufeff"])).join("");
+  const describe = (form) => Promise.all([...form].map(async ([name, value]) => [name, typeof value === "string" ? value : [value.name, await value.arrayBuffer()]]));
+  for (let round = 0; round < 100; round++) {
+    const form = new FormData();
+    for (let count = below(4); count >= 0; count--) form.append(text(), chance(0.6) ? text() : new File([pick([text(), Uint8Array.of(0xff, 13, 10)])], `f${text()}`));
+    const sent = new Response(form);
+    const received = new OwnResponse(await sent.arrayBuffer(), { headers: [...sent.headers] });
+    assert.deepEqual(await describe(await received.formData()), await describe(form));
+  }
+});
+
 test("the SDK's Response accepts Headers and streams", async () => {
   const handler = http.serve(() => new http.Response(new Blob(["a", "b"]).stream(), { headers: new Headers({ "x-a": "1" }) }));
   const { headers, text } = await world.request(handler, "GET", "/key");

@@ -2,7 +2,7 @@
 // slower in this engine than the native `indexOf`.
 
 import { concatenated } from "../chunks.js";
-import { encode } from "../utf8.js";
+import { decode, encode } from "../utf8.js";
 import { File, bytesOfBlob } from "./blob.js";
 import { decodeLossy } from "./decode-text.js";
 import { entriesOf, formOfEntries } from "./form.js";
@@ -12,8 +12,10 @@ import { entriesOf, formOfEntries } from "./form.js";
 const CRLF = /* @__PURE__ */ encode("\r\n");
 const BLANK_LINE = /* @__PURE__ */ encode("\r\n\r\n");
 const DASH = 0x2d;
-/** The head of a text field as browsers write it, with the line break of the boundary. */
-const FIELD_HEAD = /^\r\nContent-Disposition: form-data; name="([^"%\r\n]*)"$/;
+/** The largest body in bytes that is split as text. That is faster for many small parts, but needs more memory. */
+const TEXT_BYTES_MAX = 1024 * 1024;
+/** The head of a text field as browsers write it, up to the name. It starts with the line break of the boundary. */
+const FIELD_HEAD = '\r\nContent-Disposition: form-data; name="';
 
 /** @param {string} text */
 const withCrlf = (text) => text.replace(/\r\n?|\n/g, "\r\n");
@@ -44,38 +46,45 @@ export function encodeMultipart(form) {
 export function decodeMultipart(body, contentType) {
   const boundary = parametersOf(contentType).get("boundary");
   if (!boundary) throw malformed("the content type has no boundary");
-  const delimiter = encode(`\r\n--${boundary}`);
-  // A delimiter at the very start has no line break.
-  const bytes = concatenated([CRLF, body]);
+  // The first piece is the preamble. A delimiter at the very start has no line break.
+  const delimiter = `\r\n--${boundary}`;
+  const text = body.length <= TEXT_BYTES_MAX ? decode(body) : undefined;
+  const pieces = text === undefined ? split(concatenated([CRLF, body]), encode(delimiter)) : `\r\n${text}`.split(delimiter);
   /** @type {Entry[]} */
   const entries = [];
-  for (let at = find(bytes, delimiter, 0); ; ) {
-    if (at < 0) throw malformed("the closing boundary is missing");
-    let start = at + delimiter.length;
-    if (bytes[start] === DASH && bytes[start + 1] === DASH) return formOfEntries(entries);
-    while (bytes[start] === 0x20 || bytes[start] === 0x09) start++;
-    if (bytes[start] !== CRLF[0] || bytes[start + 1] !== CRLF[1]) throw malformed("a boundary is followed by other text");
-    at = find(bytes, delimiter, start);
-    if (at >= 0) entries.push(entryOfPart(bytes.subarray(start, at)));
+  for (let index = 1, piece; (piece = pieces[index]) !== undefined; index++) {
+    const isClosing = typeof piece === "string" ? piece.startsWith("--") : piece[0] === DASH && piece[1] === DASH;
+    if (isClosing) return formOfEntries(entries);
+    if (index + 1 < pieces.length) entries.push(parsePart(piece));
   }
+  throw malformed("the closing boundary is missing");
 }
 
+/** @param {string | Uint8Array} part Everything between two delimiters. */
+function parsePart(part) {
+  const headEnd = typeof part === "string" ? part.indexOf("\r\n\r\n") : find(part, BLANK_LINE, 0);
+  if (headEnd < 0) throw malformed("a part has no blank line after its headers");
+  if (typeof part === "string") return entryOf(part.slice(0, headEnd), part.slice(headEnd + "\r\n\r\n".length));
+  return entryOf(decodeLossy(part.subarray(0, headEnd)), part.subarray(headEnd + BLANK_LINE.length));
+}
+
+/** @param {string | Uint8Array} content */
+const textOf = (content) => (typeof content === "string" ? content : decodeLossy(content));
+
 /**
- * @param {Uint8Array} part
+ * @param {string} head
+ * @param {string | Uint8Array} content
  * @returns {Entry}
  */
-function entryOfPart(part) {
-  const headEnd = find(part, BLANK_LINE, 0);
-  if (headEnd < 0) throw malformed("a part has no blank line after its headers");
-  const head = decodeLossy(part.subarray(0, headEnd));
-  const content = part.subarray(headEnd + BLANK_LINE.length);
-  const field = FIELD_HEAD.exec(head)?.[1];
-  if (field !== undefined) return [field, decodeLossy(content)];
+function entryOf(head, content) {
+  const field = head.slice(FIELD_HEAD.length, -1);
+  if (head === `${FIELD_HEAD}${field}"` && !/["%\r\n]/.test(field)) return [field, textOf(content)];
+  if (!/^[ \t]*(?:\r\n|$)/.test(head)) throw malformed("a boundary is followed by other text");
   const parameters = parametersOf(/^content-disposition:[ \t]*form-data(.*)/im.exec(head)?.[1] ?? "");
   const [name, filename] = ["name", "filename"].map((key) => parameters.get(key)?.replace(/%(0A|0D|22)/gi, decodeURIComponent));
   if (name === undefined) throw malformed("a part has no name");
   const type = /^content-type:(.*)/im.exec(head)?.[1]?.trim() ?? "text/plain";
-  return [name, filename === undefined ? decodeLossy(content) : new File([content], filename, { type })];
+  return [name, filename === undefined ? textOf(content) : new File([content], filename, { type })];
 }
 
 /**
@@ -86,6 +95,18 @@ function entryOfPart(part) {
 function parametersOf(header) {
   const matches = header.matchAll(/;\s*([^\s=;]+)\s*=\s*(?:"([^"]*)"|([^\s;]*))/g);
   return new Map(Array.from(matches, ([, name = "", quoted, plain]) => [name.toLowerCase(), quoted ?? plain]));
+}
+
+/**
+ * @param {Uint8Array} bytes
+ * @param {Uint8Array} delimiter
+ */
+function split(bytes, delimiter) {
+  const pieces = [];
+  let start = 0;
+  for (let end; (end = find(bytes, delimiter, start)) >= 0; start = end + delimiter.length) pieces.push(bytes.subarray(start, end));
+  pieces.push(bytes.subarray(start));
+  return pieces;
 }
 
 /**

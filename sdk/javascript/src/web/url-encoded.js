@@ -12,28 +12,32 @@ const HEX_VALUES = Array.from({ length: 0x80 }, (_, code) => parseInt(String.fro
  * @returns {[string, string][]}
  */
 export function parseUrlEncoded(text) {
+  const fields = text.replaceAll("+", " ").split("&");
+  if (!text.includes("%")) return splitFields(fields, undefined);
+  try {
+    return splitFields(fields, decodeURIComponent);
+  } catch (error) {
+    if (!(error instanceof URIError)) throw error;
+    // An exception is expensive, so there is at most one for the whole text.
+    return splitFields(fields, percentDecodeLossy);
+  }
+}
+
+/**
+ * @param {string[]} fields
+ * @param {((text: string) => string) | undefined} percentDecode
+ */
+function splitFields(fields, percentDecode) {
   /** @type {[string, string][]} */
   const pairs = [];
-  if (text === "") return pairs;
-  const fields = text.replaceAll("+", " ").split("&");
   for (let index = 0, field; (field = fields[index]) !== undefined; index++) {
     if (field === "") continue;
     const equals = field.indexOf("=");
     const name = equals < 0 ? field : field.slice(0, equals);
     const value = equals < 0 ? "" : field.slice(equals + 1);
-    pairs.push(field.includes("%") ? [percentDecode(name), percentDecode(value)] : [name, value]);
+    pairs.push(percentDecode === undefined ? [name, value] : [percentDecode(name), percentDecode(value)]);
   }
   return pairs;
-}
-
-/** @param {string} text */
-function percentDecode(text) {
-  try {
-    return decodeURIComponent(text);
-  } catch (error) {
-    if (!(error instanceof URIError)) throw error;
-    return percentDecodeLossy(text);
-  }
 }
 
 /**
@@ -42,6 +46,7 @@ function percentDecode(text) {
  * @param {string} text
  */
 function percentDecodeLossy(text) {
+  if (!text.includes("%")) return text;
   const bytes = encode(text);
   let length = 0;
   for (let index = 0, byte; (byte = bytes[index]) !== undefined; index++) {
