@@ -47,8 +47,9 @@ pub(crate) struct DeployOptions {
     pub(crate) reuse: bool,
     /// Stream request and response bodies of any size instead of buffering them.
     ///
-    /// The handler can access state until the response starts.
-    #[arg(long, conflicts_with = "reuse")]
+    /// The handler can access state until the response starts. A gateway streams in any case, and this flag
+    /// lets its responses outlast the timeout.
+    #[arg(long)]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) stream: bool,
     /// Scope of the state that a call can access.

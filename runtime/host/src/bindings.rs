@@ -37,6 +37,42 @@ pub(crate) mod crypto {
     });
 }
 
+pub(crate) mod objects {
+    wasmtime::component::bindgen!({ path: "../../wit", interfaces: "import shardloom:shard/objects@0.1.0;" });
+}
+
+/// The types of `http-handler`. Generating them would also generate a second copy of `wasi:http`.
+pub(crate) mod http_handler {
+    use wasmtime::component::{ComponentType, Lift, Lower, Resource};
+
+    #[derive(ComponentType, Lower)]
+    #[component(record)]
+    pub(crate) struct Request {
+        pub(crate) method: String,
+        pub(crate) origin: String,
+        pub(crate) target: String,
+        pub(crate) headers: Vec<(String, String)>,
+        pub(crate) body: Vec<u8>,
+    }
+
+    #[derive(ComponentType, Lift)]
+    #[component(record)]
+    pub(crate) struct BufferedResponse {
+        pub(crate) status: u16,
+        pub(crate) headers: Vec<(String, String)>,
+        pub(crate) body: Vec<u8>,
+    }
+
+    #[derive(ComponentType, Lift)]
+    #[component(variant)]
+    pub(crate) enum Response {
+        #[component(name = "buffered")]
+        Buffered(BufferedResponse),
+        #[component(name = "streamed")]
+        Streamed(Resource<wasmtime_wasi_http::p3::Response>),
+    }
+}
+
 pub(crate) mod text {
     wasmtime::component::bindgen!({ path: "../../wit", interfaces: "import shardloom:shard/text@0.1.0;" });
 }

@@ -8,17 +8,17 @@ use shardloom_objects::StateError;
 use shardloom_objects::queries::InvocationKind;
 use shardloom_objects::transaction::Transaction;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
-use tokio::sync::oneshot;
 use wasmtime_wasi::{WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
 
 use crate::bindings::shard_handler as wit;
 use crate::buckets::Buckets;
-use crate::call::{Reply, Request};
+use crate::call::Request;
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;
 use crate::gateway::ObjectGateway;
+use crate::handler::gateway::GatewayRequest;
 use crate::limiter::StoreLimiter;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel};
@@ -73,8 +73,8 @@ pub(crate) struct Guest {
     pub(crate) saw_transient_error: bool,
     /// Whether the current call has discarded its changes.
     pub(crate) has_discarded: bool,
-    /// Receives the response of the next HTTP call, if the guest continues to run after it.
-    pub(crate) early_reply: Option<oneshot::Sender<Reply>>,
+    /// Set while a gateway serves a request.
+    pub(crate) gateway_request: Option<GatewayRequest>,
     pub(crate) spans: SpanSink,
     pub(crate) trace: CallTrace,
     /// The WASI state, created on first use. Most guests never use it.

@@ -1,5 +1,6 @@
 //! A warm instance of a workload, which runs one call at a time.
 
+pub(crate) mod gateway;
 mod streamed;
 
 use std::collections::BTreeMap;
@@ -13,7 +14,6 @@ use shardloom_objects::limits::WriteLimits;
 use shardloom_objects::queries::InvocationKind;
 use shardloom_objects::transaction::Transaction;
 use shardloom_protocol::digest::Digest;
-use tokio::sync::oneshot;
 use wasmtime::component::{Component, Linker};
 use wasmtime::{Engine, Store};
 
@@ -201,7 +201,7 @@ impl HandlerInstance {
             recipients,
             saw_transient_error: false,
             has_discarded: false,
-            early_reply: None,
+            gateway_request: None,
             spans,
             trace: CallTrace::default(),
             wasi: None,
@@ -272,8 +272,17 @@ impl HandlerInstance {
     /// Dropping the future unwinds the guest and leaves the instance dead.
     pub async fn call(
         &mut self,
-        mut request: Request,
+        request: Request,
         deadline: Instant,
+        state: Arc<dyn StateView>,
+    ) -> CallOutput {
+        self.call_until(request, Some(deadline), state).await
+    }
+
+    async fn call_until(
+        &mut self,
+        mut request: Request,
+        deadline: Option<Instant>,
         state: Arc<dyn StateView>,
     ) -> CallOutput {
         let transaction = match self.begin_transaction(&mut request, state) {
@@ -320,18 +329,10 @@ impl HandlerInstance {
     ) -> (HandlerInstance, CallOutput) {
         let clock = self.store.data().time_limiter.clock();
         let call = Box::pin(async move {
-            let output = self.call(request, deadline, state).await;
+            let output = self.call_until(request, Some(deadline), state).await;
             (self, output)
         });
         background::run(clock, call).await
-    }
-
-    /// Returns a receiver that gets the next call's complete response if the guest still has tasks running.
-    /// Only the response of a stateless instance may be sent then, because it has nothing to commit.
-    pub fn early_reply(&mut self) -> oneshot::Receiver<Reply> {
-        let (sender, receiver) = oneshot::channel();
-        self.store.data_mut().early_reply = Some(sender);
-        receiver
     }
 
     /// Returns whether a send or query in the last call failed with a transient error, such as a workload
@@ -366,14 +367,14 @@ impl HandlerInstance {
         }
     }
 
-    async fn run(&mut self, request: Request, deadline: Instant) -> Result<Reply, CallError> {
+    async fn run(&mut self, request: Request, deadline: Option<Instant>) -> Result<Reply, CallError> {
         let ticker = Arc::clone(&self.ticker);
         let _ticking = ticker.keep_ticking();
         // The instance is only usable again if the call runs to completion.
         self.dead = true;
         let guest = self.store.data_mut();
         guest.limiter.clear_hit();
-        let clock = guest.time_limiter.start(Some(deadline));
+        let clock = guest.time_limiter.start(deadline);
         self.store.set_epoch_deadline(1);
         let reply_limits = self.reply_limits;
         let (store, exports) = (&mut self.store, &mut self.exports);
@@ -393,7 +394,10 @@ impl HandlerInstance {
             }
         };
         // Ticks do not enforce the deadline while the guest waits for a timer or a response.
-        let timed_result = tokio::time::timeout_at(deadline.into(), clock.measure(pin!(invocation))).await;
+        let timed_result = match deadline {
+            Some(deadline) => tokio::time::timeout_at(deadline.into(), clock.measure(pin!(invocation))).await,
+            None => Ok(clock.measure(pin!(invocation)).await),
+        };
         let (outcome, usable) = match timed_result {
             Err(_) => (Err(CallError::Timeout(TimeoutKind::Deadline)), false),
             Ok(Ok(GuestOutcome { result, usable })) => (result, usable),

@@ -1,32 +1,36 @@
-//! Calls to HTTP components with buffered request and response bodies.
+//! Calls to HTTP components.
 //!
 //! A call is complete when the export has returned, the response body has ended and, for wasi:http 0.3, all
 //! of the component's tasks have finished. All writes up to that point form one transaction, and only then
 //! may the response be sent. A 5xx response is a failure and discards the writes, like an error from a shard
 //! handler. A gateway has no writes, so its response can be sent before its tasks have finished.
+//!
+//! `reader` receives the response, `buffered` calls the `http-handler` export, and `streamed` runs the calls
+//! that stream both bodies and have state.
 
+mod buffered;
+mod reader;
 mod streamed;
 
-use std::convert::Infallible;
-use std::time::Duration;
-
 use bytes::Bytes;
-use futures::future::{Either, Ready, poll_fn, ready, select};
-use http::HeaderMap;
-use http_body_util::combinators::WithTrailers;
-use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
+use futures::future::{Either, poll_fn, ready, select};
+use http::HeaderValue;
+use http_body_util::{BodyExt, Full};
 use tokio::sync::oneshot;
-use tokio::time::timeout;
 use wasmtime::Store;
-use wasmtime::component::{Component, InstancePre, ResourceTable};
+use wasmtime::component::{Accessor, Component, ComponentExportIndex, InstancePre, ResourceTable};
 use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
 use wasmtime_wasi_http::{WasiHttpView, p2, p3};
 
+use self::buffered::BufferedHandle;
+use self::reader::ResponseReader;
 use crate::call::{CallError, GuestOutcome, Reply, ReplyLimits, Request};
 use crate::fields;
 use crate::guest::Guest;
-use crate::stop::{LimitHit, truncate};
+use crate::stop::truncate;
+use crate::streams::IncomingBody;
 
+pub use buffered::BUFFERED_REQUEST_BYTES_MAX;
 pub(crate) use streamed::ResponseSink;
 
 /// The error message for a truncated response.
@@ -35,40 +39,51 @@ const INCOMPLETE_BODY: &str = "the response body is incomplete";
 /// The error message for a missing response.
 const NO_RESPONSE: &str = "the component returned no response";
 
-/// Grace period for a component's tasks, after which its complete response is sent early. Most tasks only
-/// clean up, and waiting for them frees the instance for the client's next request.
-const CLEANUP_WAIT: Duration = Duration::from_millis(10);
-
-/// A fully buffered request body.
-type BufferedBody = WithTrailers<Full<Bytes>, Ready<Option<Result<HeaderMap, Infallible>>>>;
+/// The error message for a call that is not an HTTP request.
+const NO_TARGET: &str = "the call has no HTTP target";
 
 /// A linked HTTP component.
 #[derive(Clone)]
 pub(crate) enum HttpPre {
     /// Exports `wasi:http/incoming-handler@0.2`.
     P2(p2::bindings::ProxyPre<Guest>),
-    /// Exports `wasi:http/handler@0.3`.
-    P3(p3::bindings::ServicePre<Guest>),
+    /// Exports `wasi:http/handler@0.3`, and optionally `http-handler`.
+    P3(p3::bindings::ServicePre<Guest>, Option<ComponentExportIndex>),
 }
 
 /// The exports of an instantiated HTTP component.
 pub(crate) enum HttpExports {
     P2(p2::bindings::Proxy),
-    P3(p3::bindings::Service),
+    P3(P3Exports),
+}
+
+pub(crate) struct P3Exports {
+    service: p3::bindings::Service,
+    buffered: Option<BufferedHandle>,
 }
 
 impl HttpPre {
     pub(crate) fn new(pre: InstancePre<Guest>) -> wasmtime::Result<HttpPre> {
+        let buffered = buffered::find_export(&pre)?;
         if exports_p3(pre.component()) {
-            return Ok(HttpPre::P3(p3::bindings::ServicePre::new(pre)?));
+            return Ok(HttpPre::P3(p3::bindings::ServicePre::new(pre)?, buffered));
         }
+        wasmtime::ensure!(buffered.is_none(), "`http-handler` requires the export `wasi:http/handler@0.3.0`");
         Ok(HttpPre::P2(p2::bindings::ProxyPre::new(pre)?))
     }
 
     pub(crate) async fn instantiate(&self, store: &mut Store<Guest>) -> wasmtime::Result<HttpExports> {
         Ok(match self {
             HttpPre::P2(pre) => HttpExports::P2(pre.instantiate_async(store).await?),
-            HttpPre::P3(pre) => HttpExports::P3(pre.instantiate_async(store).await?),
+            HttpPre::P3(pre, buffered) => {
+                let instance = pre.instance_pre().instantiate_async(&mut *store).await?;
+                let buffered =
+                    buffered.map(|index| instance.get_typed_func(&mut *store, index)).transpose()?;
+                HttpExports::P3(P3Exports {
+                    service: p3::bindings::Service::new(store, &instance)?,
+                    buffered,
+                })
+            }
         })
     }
 }
@@ -79,7 +94,7 @@ fn exports_p3(component: &Component) -> bool {
 }
 
 impl HttpExports {
-    /// Sends a request to the component and buffers its response.
+    /// Sends a request to the component and reads its response.
     ///
     /// An error means that the component trapped or was stopped, or that the host failed. The instance is
     /// then dead.
@@ -89,16 +104,48 @@ impl HttpExports {
         request: Request,
         limits: ReplyLimits,
     ) -> wasmtime::Result<GuestOutcome> {
+        let guest = store.data_mut();
+        let gateway_request = guest.gateway_request.as_mut();
+        let (responder, streamed_body) =
+            gateway_request.map(|gateway| (gateway.responder.clone(), gateway.streamed_body.take())).unzip();
+        let streamed_body = streamed_body.flatten();
+        let is_head = request.method == http::Method::HEAD.as_str();
+        let reader = ResponseReader::new(limits, is_head, responder, guest.time_limiter.clock());
+        match self {
+            HttpExports::P3(P3Exports { buffered: Some(handle), .. })
+                if streamed_body.is_none() && buffered::accepts(&request) =>
+            {
+                buffered::call(handle, store, request, &reader).await
+            }
+            // Boxed so that the buffered export does not pay for the size of this future.
+            _ => Box::pin(self.call_wasi(store, request, streamed_body, &reader)).await,
+        }
+    }
+
+    async fn call_wasi(
+        &self,
+        store: &mut Store<Guest>,
+        request: Request,
+        streamed_body: Option<IncomingBody>,
+        reader: &ResponseReader,
+    ) -> wasmtime::Result<GuestOutcome> {
         let scheme = scheme(&request);
-        let options = ResponseOptions { limits, head: request.method == http::Method::HEAD.as_str() };
         let trailers = (!request.trailers.is_empty()).then(|| Ok(fields::to_http(&request.trailers)));
         let request = match to_http(request) {
-            Ok(request) => request.map(|body| Full::new(body).with_trailers(ready(trailers))),
+            Ok(request) => request,
             Err(message) => return Ok(GuestOutcome { result: no_response(message), usable: true }),
         };
+        let clock = store.data().time_limiter.clock();
+        let request = request.map(|bytes| match streamed_body {
+            // A body can have any size, so the CPU time limit applies to each part.
+            Some(body) => body.inspect_frame(move |_| clock.reset_usage()).boxed_unsync(),
+            None => {
+                Full::new(bytes).map_err(|never| match never {}).with_trailers(ready(trailers)).boxed_unsync()
+            }
+        });
         match self {
-            HttpExports::P2(proxy) => call_p2(proxy, store, request, scheme, options).await,
-            HttpExports::P3(service) => call_p3(service, store, request, options).await,
+            HttpExports::P2(proxy) => call_p2(proxy, store, request, scheme, reader).await,
+            HttpExports::P3(exports) => call_p3(exports, store, request, reader).await,
         }
     }
 }
@@ -106,45 +153,47 @@ impl HttpExports {
 async fn call_p2(
     proxy: &p2::bindings::Proxy,
     store: &mut Store<Guest>,
-    request: http::Request<BufferedBody>,
+    request: http::Request<IncomingBody>,
     scheme: Scheme,
-    options: ResponseOptions,
+    reader: &ResponseReader,
 ) -> wasmtime::Result<GuestOutcome> {
     let (sender, receiver) = oneshot::channel();
     let mut view = store.data_mut().http();
     let request = view.new_incoming_request(scheme, request)?;
     let outparam = view.new_response_outparam(sender)?;
-    let buffered_response = Box::pin(async {
+    let read = Box::pin(async {
         match receiver.await {
-            Ok(Ok(response)) => buffer_response(response, options).await,
+            Ok(Ok(response)) => reader.read(response).await,
             Ok(Err(code)) => no_response(error_code_message(&code)),
             Err(_) => no_response(NO_RESPONSE.into()),
         }
     });
     let handler = proxy.wasi_http_incoming_handler();
     let invocation = Box::pin(handler.call_handle(&mut *store, request, outparam));
-    let buffered_response = match select(buffered_response, invocation).await {
+    let read = match select(read, invocation).await {
         // Do not wait for a component whose response is too large. Drop it instead.
         Either::Left((result @ Err(CallError::Limit(_)), _)) => {
             return Ok(GuestOutcome { result, usable: false });
         }
         Either::Left((result, invocation)) => {
-            invocation.await?;
+            reader.await_guest(&result, invocation).await?;
             return Ok(GuestOutcome { result, usable: true });
         }
-        Either::Right((invocation, buffered_response)) => {
+        Either::Right((invocation, read)) => {
             invocation?;
-            buffered_response
+            read
         }
     };
-    // The component has returned, so all of its output is available. This poll must bypass the task's coop
+    // The component has returned, so all of its output is available. Reading it must bypass the task's coop
     // budget, because an exhausted budget would make a finished body look open.
-    let mut buffered_response = tokio::task::unconstrained(buffered_response);
-    if let Some(result) = poll_once(&mut buffered_response).await {
+    let mut read = tokio::task::unconstrained(read);
+    if let Some(result) = reader.unless_starved(&mut read).await {
         return Ok(GuestOutcome { result, usable: true });
     }
     drop_resources(store);
-    let result = match poll_once(&mut buffered_response).await {
+    let result = match reader.unless_starved(&mut read).await {
+        // The client's connection checks the length of a streamed body.
+        Some(result) if reader.is_streaming() => result,
         Some(result) => result.and_then(check_content_length),
         None => no_response(format!("{INCOMPLETE_BODY}: the component left it open")),
     };
@@ -171,86 +220,73 @@ fn check_content_length(reply: Reply) -> Result<Reply, CallError> {
 }
 
 async fn call_p3(
-    service: &p3::bindings::Service,
+    exports: &P3Exports,
     store: &mut Store<Guest>,
-    request: http::Request<BufferedBody>,
-    options: ResponseOptions,
+    request: http::Request<IncomingBody>,
+    reader: &ResponseReader,
 ) -> wasmtime::Result<GuestOutcome> {
-    let early_reply = store.data_mut().early_reply.take();
-    let run = store.run_concurrent(async |accessor| {
-        let request = accessor.with(|mut store| {
-            let view = store.data_mut().http();
-            p3::Request::from_http(view.hooks, request).0
+    let request = exports.new_request(store, request)?;
+    let run =
+        store.run_concurrent(async |accessor| match exports.service.handle(accessor, request).await? {
+            Ok(response) => Ok(finish_p3(accessor, read_p3(accessor, response, reader).await?, reader).await),
+            // The component's tasks may still be running, and would write into the next call's transaction.
+            Err(code) => Ok(GuestOutcome { result: no_response(error_code_message(&code)), usable: false }),
         });
-        let response = match service.handle(accessor, request).await? {
-            Ok(response) => response,
-            Err(code) => {
-                let result = no_response(error_code_message(&code));
-                // The component's tasks may still be running, and would write into the next call's
-                // transaction.
-                return wasmtime::error::Ok(GuestOutcome { result, usable: false });
-            }
-        };
-        let response = accessor.with(|store| response.into_http(store, async { Ok(()) }))?;
-        let result = buffer_response(response, options).await;
-        if matches!(result, Err(CallError::Limit(_))) {
-            return Ok(GuestOutcome { result, usable: false });
-        }
-        let tasks_done = || poll_fn(|context| accessor.poll_no_interesting_tasks(context));
-        if let (Some(sender), Ok(reply)) = (early_reply, &result)
-            && timeout(CLEANUP_WAIT, tasks_done()).await.is_err()
-        {
-            let _ = sender.send(reply.clone());
-        }
-        tasks_done().await;
-        Ok(GuestOutcome { result, usable: true })
-    });
     run.await?
 }
 
-/// The properties of a request that affect how its response is read.
-#[derive(Clone, Copy)]
-struct ResponseOptions {
-    limits: ReplyLimits,
-    /// Whether this is a `HEAD` request.
-    head: bool,
+impl P3Exports {
+    /// Converts a request for `wasi:http`, which hides `host`. A component with both exports sees that header
+    /// in either. Others do not expect it, and would fail when they copy it to an outgoing request.
+    fn new_request(
+        &self,
+        store: &mut Store<Guest>,
+        request: http::Request<IncomingBody>,
+    ) -> wasmtime::Result<p3::Request> {
+        let (mut request, _) = p3::Request::from_http(store.data_mut().http().hooks, request);
+        if let (Some(_), Some(authority)) = (&self.buffered, &request.authority) {
+            request.headers.set_mutable(usize::MAX);
+            request.headers.append_raw(http::header::HOST, HeaderValue::from_str(authority.as_str())?)?;
+            request.headers.set_immutable();
+        }
+        Ok(request)
+    }
 }
 
-/// Reads a complete response into memory.
-async fn buffer_response<B>(
-    response: http::Response<B>,
-    ResponseOptions { limits: bounds, head }: ResponseOptions,
-) -> Result<Reply, CallError>
-where
-    B: http_body::Body<Data = Bytes>,
-    B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
-{
-    let (parts, body) = response.into_parts();
-    // These responses may declare the length of a body that they do not send.
-    let has_no_body = head || parts.status == http::StatusCode::NOT_MODIFIED;
-    let head = reply_from_head(parts)?;
-    let bytes_max = usize::try_from(bounds.reply_bytes).unwrap_or(usize::MAX);
-    let (body, trailers) = match Limited::new(body, bytes_max).collect().await {
-        Ok(collected) => {
-            let trailers = collected.trailers().map(fields::from_http).unwrap_or_default();
-            (collected.to_bytes().into(), trailers)
-        }
-        Err(error) if error.is::<LengthLimitError>() => {
-            return Err(CallError::Limit(LimitHit::Reply(bounds.reply_bytes)));
-        }
-        Err(_) if has_no_body => Default::default(),
-        Err(error) => return no_response(body_error_message(&*error)),
-    };
-    bounds.check(Reply { body, trailers, ..head }).map_err(CallError::Limit)
+async fn read_p3(
+    accessor: &Accessor<Guest>,
+    response: p3::Response,
+    reader: &ResponseReader,
+) -> wasmtime::Result<Result<Reply, CallError>> {
+    let response = accessor.with(|store| response.into_http(store, async { Ok(()) }))?;
+    Ok(reader.read(response).await)
+}
+
+/// Waits for the tasks of a component that has responded, unless its response is too large.
+async fn finish_p3(
+    accessor: &Accessor<Guest>,
+    result: Result<Reply, CallError>,
+    reader: &ResponseReader,
+) -> GuestOutcome {
+    let usable = !matches!(result, Err(CallError::Limit(_)));
+    if usable {
+        reader.await_guest(&result, poll_fn(|context| accessor.poll_no_interesting_tasks(context))).await;
+    }
+    GuestOutcome { result, usable }
 }
 
 /// Converts a response head to a reply with an empty body.
 fn reply_from_head(parts: http::response::Parts) -> Result<Reply, CallError> {
-    if parts.status.is_informational() {
-        return no_response(format!("the component returned {}, which is not a final status", parts.status));
-    }
+    check_final_status(parts.status)?;
     let headers = fields::from_http(&parts.headers);
     Ok(Reply { status: parts.status.as_u16(), headers, body: Vec::new(), trailers: Vec::new() })
+}
+
+fn check_final_status(status: http::StatusCode) -> Result<(), CallError> {
+    if status.is_informational() {
+        return no_response(format!("the component returned {status}, which is not a final status"));
+    }
+    Ok(())
 }
 
 /// Returns the scheme that the caller used.
@@ -264,7 +300,7 @@ fn scheme(request: &Request) -> Scheme {
 /// Converts a request to the form that wasmtime expects.
 fn to_http(request: Request) -> Result<http::Request<Bytes>, String> {
     let Request { method, headers, body, http, .. } = request;
-    let target = http.ok_or("the call has no HTTP target")?;
+    let target = http.ok_or(NO_TARGET)?;
     let scheme = if target.tls { "https" } else { "http" };
     let uri = http::Uri::builder()
         .scheme(scheme)
@@ -297,15 +333,6 @@ fn body_error_message(error: &(dyn std::error::Error + 'static)) -> String {
 }
 
 /// Returns a `NoResponse` error. The message is truncated because it may contain text from the component.
-fn no_response(message: String) -> Result<Reply, CallError> {
+fn no_response<T>(message: String) -> Result<T, CallError> {
     Err(CallError::NoResponse(truncate(message)))
-}
-
-async fn poll_once<F: Future + Unpin>(future: &mut F) -> Option<F::Output> {
-    use std::task::Poll;
-    poll_fn(|context| match std::pin::Pin::new(&mut *future).poll(context) {
-        Poll::Ready(output) => Poll::Ready(Some(output)),
-        Poll::Pending => Poll::Ready(None),
-    })
-    .await
 }

@@ -4,6 +4,7 @@ use wasmtime::component::{HasSelf, Linker};
 
 use crate::bindings::class::shardloom::shard::{ephemeral_frames, sockets, transaction};
 use crate::bindings::crypto::shardloom::shard::crypto;
+use crate::bindings::objects::shardloom::shard::objects;
 use crate::bindings::shard_handler::shardloom::shard::{
     binary_feed, calendar, erasure, expiry, feed, messages, questions, ranges, shard_info, store, timers,
 };
@@ -27,6 +28,7 @@ pub(crate) fn link<'a>(
     if linker.engine().get_concurrency_support() {
         wasmtime_wasi::p3::add_to_linker(linker)?;
         wasmtime_wasi_http::p3::add_to_linker(linker)?;
+        objects::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     }
     store::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     keyvalue::link(linker)?;

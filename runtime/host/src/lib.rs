@@ -15,8 +15,8 @@
 //! - Admission: [`host`], built on `artifacts` (disk storage), `compile`, `resident_memory`, `compile_child`,
 //!   `engine` and `loader`.
 //! - Workloads: [`handler`], [`call`] and [`stop`], plus `http`, `streams`, [`fields`], `wasi` and
-//!   [`outgoing`] for HTTP components. These are built on `guest`, `imports`, `limiter`, `memory`,
-//!   `cpu_time`, `slots`, `ticker`, `scheduler`, `background`, [`logs`] and `bindings`.
+//!   [`outgoing`] for HTTP components, and `objects` for gateways. These are built on `guest`, `imports`,
+//!   `limiter`, `memory`, `cpu_time`, `slots`, `ticker`, `scheduler`, `background`, [`logs`] and `bindings`.
 //! - State access, under the rules of [`shardloom_objects`]: `transaction_slot`, and the import adapters
 //!   `plain_store`, `buckets`, `keyvalue`, `timers` (with `clock`), `messages` (with `recipients`), `expiry`,
 //!   `erasure`, `ranges`, `sockets`, `discard`, and `queries` and `feed` (with `gateway`).
@@ -70,6 +70,7 @@ mod loader;
 mod memory;
 mod messages;
 mod missing_imports;
+mod objects;
 mod outline;
 mod plain_store;
 mod pure;
@@ -90,6 +91,7 @@ mod timers;
 mod transaction_slot;
 mod wasi;
 
+pub use self::http::BUFFERED_REQUEST_BYTES_MAX;
 pub use call::{CallError, CallOutput, Failure, HttpTarget, Reply, Request};
 pub use call_trace::{GuestSpan, SpanSink};
 pub use clock::Clock;
@@ -101,14 +103,17 @@ pub use declared::{
 };
 pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
 pub use guest::InstanceInfo;
+pub use handler::gateway::{BodySink, GatewayRequest, Responder};
 pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHandler};
 pub use host::{AdmitError, AdmittedComponent, Host, HostError, LoadError};
 pub use limits::{Limits, LimitsError};
 pub use logs::{ErrorTail, GuestLine, LogLevel, LogSink, SharedLog};
 pub use memory::{has_spare_guest_memory, is_guest_memory_low, is_stateless_memory_low, set_memory_limit};
+pub use objects::{ObjectCall, ObjectCallFailure, ObjectInvoker};
 pub use options::{CompileLimits, Compiler, HostOptions};
 pub use outgoing::{
     BODY_BUFFER_BYTES_MAX, OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts,
+    RequestSlot,
 };
 pub use outline::{ImportStatus, Inspection, inspect};
 pub use recipients::{RecipientError, Recipients};
@@ -120,7 +125,6 @@ pub use shardloom_objects::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 pub use shardloom_objects::{StateError, StateView, Write};
 pub use shardloom_protocol::digest::Digest;
 pub use slots::instances_max;
-pub use stateless::NoState;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};

@@ -10,7 +10,7 @@ use http::HeaderName;
 use http_body_util::BodyExt;
 use http_body_util::combinators::UnsyncBoxBody;
 use shardloom_objects::queries::InvocationKind;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
 use wasmtime_wasi_http::DEFAULT_FORBIDDEN_HEADERS;
 use wasmtime_wasi_http::{Error as WasiError, RequestOptions, WasiBody, WasiHttpHooks};
@@ -50,6 +50,17 @@ pub trait OutgoingHttp: Send + Sync {
         request: http::Request<OutgoingBody>,
         timeouts: OutgoingTimeouts,
     ) -> BoxFuture<'static, Result<OutgoingResponse, OutgoingError>>;
+}
+
+/// A claim to one of the requests that an instance may have in flight.
+pub struct RequestSlot(Arc<Semaphore>);
+
+impl RequestSlot {
+    /// Waits until the instance may send another request, which counts until the permit is dropped.
+    pub async fn acquire(self) -> Result<OwnedSemaphorePermit, OutgoingError> {
+        let permit = timeout(QUEUE_TIMEOUT, self.0.acquire_owned()).await;
+        permit.ok().and_then(Result::ok).ok_or(OutgoingError::TooMany)
+    }
 }
 
 /// The reason why a request was not sent or got no response.
@@ -150,6 +161,10 @@ impl HttpHooks {
         self.bodies = 0;
     }
 
+    pub(crate) fn request_slot(&self) -> RequestSlot {
+        RequestSlot(Arc::clone(&self.in_flight))
+    }
+
     /// Cancels the requests in flight, and closes their connections.
     pub(crate) fn cancel_requests(&mut self) {
         if self.request_owner.take().is_some() {
@@ -162,18 +177,20 @@ impl HttpHooks {
 /// The future that wasmtime polls while the response body arrives.
 type ConnectionDriver = Box<dyn Future<Output = Result<(), WasiError>> + Send>;
 
-fn is_forbidden(name: &HeaderName, shows_upgrade: bool) -> bool {
-    DEFAULT_FORBIDDEN_HEADERS.contains(name) && !(shows_upgrade && name == http::header::UPGRADE)
+/// Returns whether wasi:http keeps the header with this lowercase name from guests.
+pub(crate) fn is_forbidden(name: &str, shows_upgrade: bool) -> bool {
+    static FORBIDDEN: [HeaderName; 9] = DEFAULT_FORBIDDEN_HEADERS;
+    FORBIDDEN.iter().any(|forbidden| forbidden.as_str() == name) && !(shows_upgrade && name == "upgrade")
 }
 
 impl WasiHttpHooks for HttpHooks {
     fn is_forbidden_header(&mut self, name: &HeaderName) -> bool {
-        is_forbidden(name, self.shows_upgrade)
+        is_forbidden(name.as_str(), self.shows_upgrade)
     }
 
     fn forbidden_header_filter(&mut self) -> Arc<dyn Fn(&HeaderName) -> bool + Send + Sync> {
         let shows_upgrade = self.shows_upgrade;
-        Arc::new(move |name| is_forbidden(name, shows_upgrade))
+        Arc::new(move |name| is_forbidden(name.as_str(), shows_upgrade))
     }
 
     /// Called once per body, before wasmtime requests the chunk size.
@@ -192,7 +209,7 @@ impl WasiHttpHooks for HttpHooks {
 
     fn send_request(
         &mut self,
-        request: http::Request<WasiBody>,
+        mut request: http::Request<WasiBody>,
         options: Option<RequestOptions>,
         _errors: ConnectionDriver,
     ) -> Box<dyn Future<Output = Result<(http::Response<WasiBody>, ConnectionDriver), WasiError>> + Send>
@@ -201,7 +218,11 @@ impl WasiHttpHooks for HttpHooks {
         else {
             return Box::new(async { Err(WasiError::HttpRequestDenied) });
         };
-        let permit = timeout(QUEUE_TIMEOUT, Arc::clone(&self.in_flight).acquire_owned());
+        // A clone of an incoming request's headers can have a `host`. wasmtime has appended the right one.
+        if let Some(host) = request.headers().get_all(http::header::HOST).iter().next_back().cloned() {
+            request.headers_mut().insert(http::header::HOST, host);
+        }
+        let slot = self.request_slot();
         let timeouts = options.map_or_else(OutgoingTimeouts::default, |options| OutgoingTimeouts {
             connect: options.connect_timeout,
             first_byte: options.first_byte_timeout,
@@ -212,7 +233,7 @@ impl WasiHttpHooks for HttpHooks {
             let request = request
                 .map(|body| body.map_err(|error| OutgoingError::Body(error.to_string())).boxed_unsync());
             let send = async {
-                let permit = permit.await.map_err(|_| OutgoingError::TooMany)?;
+                let permit = slot.acquire().await?;
                 outgoing.send(request, timeouts).await.map(|response| (response, permit))
             };
             let ((response, driver), permit) = tokio::select! {

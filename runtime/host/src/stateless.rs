@@ -10,7 +10,7 @@ pub(crate) struct StatelessAccess;
 
 /// The view for the calls of a [stateless](crate::InstanceContext::is_stateless) instance. Every read fails.
 #[derive(Debug)]
-pub struct NoState;
+pub(crate) struct NoState;
 
 type Rows = Vec<(Bytes, Bytes)>;
 

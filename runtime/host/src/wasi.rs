@@ -24,7 +24,7 @@ use wasmtime_wasi_http::{WasiHttpCtx, WasiHttpCtxView};
 use crate::clock::Clock;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel, STDERR};
-use crate::outgoing::HttpHooks;
+use crate::outgoing::{HttpHooks, RequestSlot};
 
 /// Maximum random bytes per request. Programs that generate test data request a MiB, and the host buffers the
 /// bytes until the guest has received them.
@@ -79,6 +79,10 @@ impl WasiState {
 
     pub(crate) fn cancel_requests(&mut self) {
         self.hooks.cancel_requests();
+    }
+
+    pub(crate) fn request_slot(&self) -> RequestSlot {
+        self.hooks.request_slot()
     }
 
     pub(crate) fn ctx(&mut self) -> WasiCtxView<'_> {

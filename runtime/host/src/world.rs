@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 25] = [
+const HANDLER_GRANTS: [&str; 26] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -38,6 +38,7 @@ const HANDLER_GRANTS: [&str; 25] = [
     SQL,
     "shardloom:shard/shard-info@0.1.",
     CRYPTO,
+    "shardloom:shard/objects@0.1.",
     "wasi:logging/logging@0.1.0-draft",
     "wasi:config/store@0.2.0-rc.1",
     "wasi:keyvalue/store@0.2.0-draft",
@@ -82,6 +83,8 @@ const SQL: &str = "shardloom:shard/sql@0.1.";
 const HANDLER: &str = "shardloom:shard/handler@0.1.";
 /// The export of a shard handler that awaits WASI 0.3 functions.
 pub(crate) const ASYNC_HANDLER: &str = "shardloom:shard/async-handler@0.1.";
+/// The optional second export of an HTTP component.
+pub(crate) const HTTP_HANDLER: &str = "shardloom:shard/http-handler@0.1.";
 
 /// WASI imports that are available to every workload, because many toolchains always import them. Files,
 /// sockets and the machine's environment are not accessible through them.

@@ -16,15 +16,15 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::unconstrained;
 use tokio::time::timeout;
 use wasmtime::Store;
-use wasmtime_wasi_http::{WasiHttpView, p2, p3};
+use wasmtime_wasi_http::{WasiHttpView, p2};
 
+use super::reader::next_part;
 use super::{
-    HttpExports, INCOMPLETE_BODY, NO_RESPONSE, body_error_message, drop_resources, error_code_message,
+    HttpExports, INCOMPLETE_BODY, NO_RESPONSE, P3Exports, drop_resources, error_code_message,
     reply_from_head, scheme, to_http,
 };
 use crate::call::{CallError, CallOutput, ReplyLimits};
 use crate::cpu_time::CpuClock;
-use crate::fields;
 use crate::guest::Guest;
 use crate::stop::truncate;
 use crate::streams::{BodyPart, IncomingBody, ResponseStreamError};
@@ -66,7 +66,7 @@ impl HttpExports {
         };
         match self {
             HttpExports::P2(proxy) => stream_p2(proxy, store, request, scheme, sink).await,
-            HttpExports::P3(service) => stream_p3(service, store, request, sink).await,
+            HttpExports::P3(exports) => stream_p3(exports, store, request, sink).await,
         }
     }
 }
@@ -116,19 +116,16 @@ async fn stream_p2(
 }
 
 async fn stream_p3(
-    service: &p3::bindings::Service,
+    exports: &P3Exports,
     store: &mut Store<Guest>,
     request: http::Request<IncomingBody>,
     sink: &mut ResponseSink,
 ) -> wasmtime::Result<Result<(), ResponseStreamError>> {
     let mut is_disconnected = false;
+    let request = exports.new_request(store, request)?;
     let run = store.run_concurrent(async |accessor| {
-        let request = accessor.with(|mut store| {
-            let view = store.data_mut().http();
-            p3::Request::from_http(view.hooks, request).0
-        });
         let response = tokio::select! {
-            response = service.handle(accessor, request) => response?,
+            response = exports.service.handle(accessor, request) => response?,
             () = sink.parts.closed() => return wasmtime::error::Ok(Err(ResponseStreamError::CallerDisconnected)),
         };
         let response = match response {
@@ -182,28 +179,13 @@ impl ResponseSink {
     {
         let mut body = pin!(body);
         loop {
-            let frame =
-                await_unless_returned(poll_fn(|context| body.as_mut().poll_frame(context)), has_returned);
-            let frame = tokio::select! {
-                frame = timeout(self.idle_max, frame) => frame.map_err(|_| ResponseStreamError::GuestIdle(self.idle_max))?,
+            let part = await_unless_returned(next_part(body.as_mut(), self.has_no_body), has_returned);
+            let part = tokio::select! {
+                part = timeout(self.idle_max, part) => part.map_err(|_| ResponseStreamError::GuestIdle(self.idle_max))?,
                 () = self.parts.closed() => return Err(ResponseStreamError::CallerDisconnected),
             };
-            let part = match frame {
-                None => {
-                    return Err(no_response_error(format!("{INCOMPLETE_BODY}: the component left it open")));
-                }
-                Some(None) => BodyPart::End,
-                Some(Some(Err(_))) if self.has_no_body => BodyPart::End,
-                Some(Some(Err(error))) => {
-                    return Err(no_response_error(body_error_message(&*error.into())));
-                }
-                Some(Some(Ok(frame))) => match frame.into_data() {
-                    Ok(data) => BodyPart::Data(data),
-                    Err(frame) => {
-                        BodyPart::Trailers(frame.trailers_ref().map(fields::from_http).unwrap_or_default())
-                    }
-                },
-            };
+            let left_open = || no_response_error(format!("{INCOMPLETE_BODY}: the component left it open"));
+            let part = part.ok_or_else(left_open)??;
             let is_last = part == BodyPart::End;
             match timeout(self.idle_max, self.parts.send(part)).await {
                 Ok(Ok(())) if is_last => return Ok(()),

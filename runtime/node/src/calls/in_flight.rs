@@ -128,6 +128,14 @@ impl InFlightLimiter {
         Ok(permit)
     }
 
+    /// Counts bytes that belong to no call yet, until the result is dropped. Fails with `overloaded`.
+    pub fn reserve_bytes(self: &Arc<Self>, bytes: u64) -> Result<impl Send + use<>, Problem> {
+        let reservation =
+            ReplyReservation { limiter: Arc::clone(self), budget: None, bytes: AtomicU64::new(0) };
+        reservation.set(bytes);
+        if self.bytes.load(Ordering::Relaxed) > self.bytes_max { Err(overloaded()) } else { Ok(reservation) }
+    }
+
     /// Counts a reply until its bytes are dropped, however slowly the caller reads. The call cannot be
     /// undone, so the reply is accepted even beyond the limit, and later calls are rejected instead.
     ///
@@ -160,6 +168,11 @@ impl InFlightPermit {
         let in_flight = &self.reply.limiter;
         let total = in_flight.bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
         if total > in_flight.bytes_max { Err(overloaded()) } else { Ok(()) }
+    }
+
+    /// Reserves at least `bytes` for a call that has already run. Beyond the limit, later calls are rejected.
+    pub fn cover(&mut self, bytes: u64) {
+        let _ = self.grow(bytes.saturating_sub(self.bytes));
     }
 
     /// Checks that the call may start, given the replies left unread since it arrived, and reserves the

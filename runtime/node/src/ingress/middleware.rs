@@ -16,10 +16,10 @@ use tower::Service;
 
 use super::auth::PublicPaths;
 use super::calls::error_headers::ErrorHeaders;
-use super::calls::{self, CALL_PREFIX, conformance, grpc, headers};
+use super::calls::{self, CALL_PREFIX, conformance, gateway, grpc, headers};
 use super::connection::RemoteAddr;
 use super::cross_origin::{self, CorsRoutes};
-use super::hosts;
+use super::hosts::{self, WEB_PREFIX};
 use crate::server::NodeServer;
 
 /// The service that handles all client requests. Cheap to clone.
@@ -107,6 +107,9 @@ impl IngressRoutes {
             (Ok(None), None) if is_call(&request) => {
                 with_length(calls::call(State(Arc::clone(server)), request).await)
             }
+            (Ok(None), None) if is_web_request(&request) => {
+                with_length(Box::pin(gateway::serve(State(Arc::clone(server)), request)).await)
+            }
             (Ok(None), None) => self.client_routes.clone().call(request).await?,
         };
         headers::add_cluster_to_error(&mut response, cluster);
@@ -122,10 +125,16 @@ fn is_call(request: &Request) -> bool {
     request.method() == Method::POST && request.uri().path().starts_with(CALL_PREFIX)
 }
 
+/// Excludes `HEAD`, because the router removes the body of its response.
+fn is_web_request(request: &Request) -> bool {
+    let rest = request.uri().path().strip_prefix(WEB_PREFIX);
+    request.method() != Method::HEAD && rest.is_some_and(|rest| !rest.is_empty())
+}
+
 /// Sets `content-length`, as the router would.
 fn with_length(mut response: Response) -> Response {
     if let Some(bytes) = response.body().size_hint().exact() {
-        response.headers_mut().insert(header::CONTENT_LENGTH, bytes.into());
+        response.headers_mut().entry(header::CONTENT_LENGTH).or_insert_with(|| bytes.into());
     }
     response
 }

@@ -37,6 +37,8 @@ pub struct Gateways {
     by_name: Mutex<HashMap<String, Arc<Gateway>>>,
     /// One permit for each instance, busy or idle.
     instances: Arc<Semaphore>,
+    /// One permit for each instance that may wait for its client.
+    slow_clients: Arc<Semaphore>,
     requests_max: usize,
     pub in_flight: Arc<InFlightLimiter>,
     /// The running requests. They outlive a client that disconnects.
@@ -64,10 +66,12 @@ impl Gateways {
         limits: &Limits,
     ) -> Gateways {
         let instances_max = (limits.instances_max as usize).min(shardloom_host::instances_max());
+        let (instances_max, requests_max) = (instances_max.div_ceil(2), limits.gateway_requests_max as usize);
         Gateways {
             by_name: Mutex::default(),
-            instances: Arc::new(Semaphore::new(instances_max.div_ceil(2))),
-            requests_max: limits.gateway_requests_max as usize,
+            instances: Arc::new(Semaphore::new(instances_max)),
+            slow_clients: Arc::new(Semaphore::new(instances_max.min(requests_max).div_ceil(2))),
+            requests_max,
             in_flight: InFlightLimiter::new(
                 limits.calls_in_flight_max.div_ceil(2),
                 (limits.calls_in_flight_bytes_max / 2).max(limits.body_bytes_max),
@@ -100,6 +104,11 @@ impl Gateways {
         // Unlock first, because dropping instances is slow.
         drop(by_name);
         gateway
+    }
+
+    /// Lets an instance wait while its client sends or reads a body. Half of the possible requests may do so.
+    pub fn admit_slow_client(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.slow_clients).try_acquire_owned().ok()
     }
 
     /// Returns the gateway's files, which the first request loads.

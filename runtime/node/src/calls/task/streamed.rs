@@ -6,7 +6,7 @@ use std::time::Instant;
 
 use shardloom_api::logs::Failure;
 use shardloom_host::{
-    BodyStreams, CallError, CallOutput, HandlerInstance, Request, ResponseStreamError, StateView,
+    BodyStreams, CallError, CallOutput, ErrorTail, HandlerInstance, Request, ResponseStreamError, StateView,
     TimeoutKind, meter_cpu,
 };
 use shardloom_objects::object::scope_writes;
@@ -113,7 +113,7 @@ impl ShardTask {
 
 impl StreamMonitor {
     /// Runs [`HandlerInstance::stream`] to its end.
-    pub(crate) async fn run(
+    async fn run(
         self,
         instance: &mut HandlerInstance,
         request: Request,
@@ -132,29 +132,32 @@ impl StreamMonitor {
         };
         let stream = Box::pin(instance.stream(request, streams, deadline, view, head_sender));
         let (result, ()) = tokio::join!(stream, forward_head);
-        let StreamMonitor { records, mut report, counts } = self;
-        let last_output = instance.error_tail();
-        let error = match &result {
-            Ok(()) => return,
+        match result {
+            Ok(()) => {}
             // A failure before the response head is reported to the caller instead.
-            Err(ResponseStreamError::Call(error)) if has_started => {
-                report.reason = error.to_string();
-                Some(error)
-            }
-            Err(broken @ ResponseStreamError::GuestIdle(_)) if has_started => {
-                report.reason = broken.to_string();
-                None
+            Err(error @ (ResponseStreamError::Call(_) | ResponseStreamError::GuestIdle(_)))
+                if has_started =>
+            {
+                self.record_abort(&error, &instance.error_tail());
             }
             Err(broken) => {
-                return tracing::debug!(failed.workload = report.workload, failed.shard = report.shard.map(tracing::field::display), %broken, "streamed response aborted");
+                let report = self.report;
+                tracing::debug!(failed.workload = report.workload, failed.shard = report.shard.map(tracing::field::display), %broken, "streamed response aborted");
             }
-        };
+        }
+    }
+
+    /// Records a failure of the guest after its response head.
+    pub(crate) fn record_abort(self, error: &ResponseStreamError, last_output: &ErrorTail) {
+        let StreamMonitor { records, mut report, counts } = self;
+        report.reason = error.to_string();
+        let error = if let ResponseStreamError::Call(error) = error { Some(error) } else { None };
         if let Some(Err(problem)) = error.map(|error| outcome::classify(Err(error.clone()))) {
             problem.code.name().clone_into(&mut report.failure.outcome);
         }
         records
             .failures
-            .record(&FailureReport { diagnostics: format_diagnostics(&last_output, error), ..report });
+            .record(&FailureReport { diagnostics: format_diagnostics(last_output, error), ..report });
         counts.inspect(|counts| counts.record_aborted_response());
     }
 }

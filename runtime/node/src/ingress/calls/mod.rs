@@ -111,8 +111,7 @@ impl CallTarget {
     pub(super) fn parse(request: &Request, prefix: &str, limits: &Limits) -> Result<CallTarget, Problem> {
         let target = CallTarget::parse_with_params(request, prefix, limits)?;
         if !target.forwarded_headers.is_empty() {
-            let message = "the query string of a call accepts only `method` and `key`";
-            return Err(Problem::new(Code::BadRequest, message));
+            return Err(unexpected_parameters());
         }
         Ok(target)
     }
@@ -159,6 +158,10 @@ impl CallTarget {
             gateway: request.extensions().get().cloned(),
         })
     }
+}
+
+fn unexpected_parameters() -> Problem {
+    Problem::new(Code::BadRequest, "the query string of a call accepts only `method` and `key`")
 }
 
 /// Parses the query string of a call: `method`, and `key` for clients that cannot put it in the path. Also

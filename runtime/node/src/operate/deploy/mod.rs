@@ -367,7 +367,11 @@ async fn check_compatibility(
                 "{name} is a {world}: --key-from, --reuse and --stream apply only to HTTP components"
             ));
         }
-        (true, Some(http)) if http.bodies == BodyMode::Streamed && http.reuse == InstanceReuse::Always => {
+        (true, Some(http))
+            if http.bodies == BodyMode::Streamed
+                && http.reuse == InstanceReuse::Always
+                && !spec.is_gateway() =>
+        {
             return bad_request(format!(
                 "{name}: use --stream or --reuse, not both. A streaming instance cannot serve other \
                  requests until its request and response bodies end"

@@ -1,4 +1,4 @@
-//! The outgoing HTTP requests that a gateway sends while it serves one request.
+//! The HTTP requests and the calls that a gateway sends while it serves one request.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,17 +8,21 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, header};
 use axum::response::{IntoResponse, Response};
+use futures::StreamExt;
+use futures::channel::mpsc;
 use futures::future::{BoxFuture, FutureExt, ready};
 use http_body_util::BodyExt;
-use parking_lot::Mutex;
-use shardloom_host::{OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts, fields};
+use shardloom_host::{
+    ObjectCall, ObjectCallFailure, ObjectInvoker, OutgoingBody, OutgoingError, OutgoingHttp,
+    OutgoingResponse, OutgoingTimeouts, RequestSlot, fields,
+};
+use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::grant::strip_host;
-use shardloom_threads::run_on_call_threads;
-use tokio::runtime::Handle;
-use tokio::time::Instant;
-use tokio_util::task::AbortOnDropHandle;
+use tokio::sync::oneshot;
 
-use super::inner::{self, SUBJECT};
+use super::deadline::Deadline;
+use super::inner::{self, SUBJECT, Subject};
+use super::invoke;
 use crate::calls::gateways::GatewayInstance;
 use crate::ingress::calls::headers::{self, TIMEOUT_MS};
 use crate::ingress::calls::live::upgrade;
@@ -35,15 +39,25 @@ const REPLY_MARGIN: Duration = Duration::from_millis(100);
 type SendFuture = BoxFuture<'static, Result<OutgoingResponse, OutgoingError>>;
 
 pub(super) struct Egress {
-    server: Arc<NodeServer>,
-    gateway: Arc<Workload>,
+    pub(super) server: Arc<NodeServer>,
+    pub(super) gateway: Arc<Workload>,
+    pub(super) deadline: Arc<Deadline>,
     granted_hosts: Option<Arc<dyn OutgoingHttp>>,
-    /// The call threads. The guest may have moved to low-priority ones.
-    threads: Handle,
     trace_headers: HeaderMap,
-    /// `None` once a streamed response has started.
-    deadline: Mutex<Option<Instant>>,
+    /// The guest's limits on requests and handles bound this queue.
+    inner_calls: mpsc::UnboundedSender<BoxFuture<'static, ()>>,
     has_sent: AtomicBool,
+}
+
+/// The inner calls of one request. An object may run in the task of its call, so the calls must be polled
+/// beside the guest and not by it: wasmtime cannot nest guests, and their CPU time counts separately.
+pub(super) struct InnerCalls(mpsc::UnboundedReceiver<BoxFuture<'static, ()>>);
+
+impl InnerCalls {
+    /// Runs the calls until the queue is [closed](Egress::close) and all of them have ended.
+    pub(super) async fn run(self) {
+        self.0.for_each_concurrent(None, |call| call).await;
+    }
 }
 
 impl Egress {
@@ -53,20 +67,21 @@ impl Egress {
         gateway: &Arc<Workload>,
         instance: &GatewayInstance,
         request_headers: &[(String, String)],
-        deadline: Instant,
-    ) -> Arc<Egress> {
+        deadline: &Arc<Deadline>,
+    ) -> (Arc<Egress>, InnerCalls) {
         let trace = request_headers.iter().filter(|(name, _)| name == "traceparent" || name == "tracestate");
+        let (inner_calls, queue) = mpsc::unbounded();
         let egress = Arc::new(Egress {
             server: Arc::clone(server),
             gateway: Arc::clone(gateway),
+            deadline: Arc::clone(deadline),
             granted_hosts: instance.granted_hosts.clone(),
-            threads: Handle::current(),
             trace_headers: fields::to_http(&Vec::from_iter(trace.cloned())),
-            deadline: Mutex::new(Some(deadline)),
+            inner_calls,
             has_sent: AtomicBool::new(false),
         });
         instance.send_through(Arc::downgrade(&egress));
-        egress
+        (egress, InnerCalls(queue))
     }
 
     /// Returns whether the handler has sent any request, and so may have had an effect.
@@ -74,48 +89,85 @@ impl Egress {
         self.has_sent.load(Ordering::SeqCst)
     }
 
-    /// Gives later inner calls their own timeouts.
-    pub(super) fn lift_deadline(&self) {
-        *self.deadline.lock() = None;
+    /// Rejects all further inner calls.
+    pub(super) fn close(&self) {
+        self.inner_calls.close_channel();
     }
 
-    fn start_inner(&self, mut request: Request) -> Result<AbortOnDropHandle<Response>, Problem> {
-        let headers = request.headers_mut();
-        let caller =
-            inner::caller(&self.gateway, headers.get_all(SUBJECT).iter().map(|value| value.as_bytes()))?;
+    /// Returns the identity of an inner call, and adds the request's deadline and trace to its headers.
+    /// `argument` is the subject of a call through the `objects` import.
+    fn admit(&self, argument: Option<&str>, headers: &mut HeaderMap) -> Result<Arc<GatewayCaller>, Problem> {
+        let in_headers = headers.get_all(SUBJECT).iter().map(|value| Subject::Header(value.as_bytes()));
+        let caller = inner::caller(&self.gateway, in_headers.chain(argument.map(Subject::Argument)))?;
         if upgrade::is_requested(headers) {
             let message = "a gateway cannot open a WebSocket: answer the handshake with shardloom-forward";
             return Err(Problem::new(Code::BadRequest, message));
         }
-        if let Some(deadline) = *self.deadline.lock() {
-            let remaining = deadline - Instant::now();
+        if let Some(remaining) = self.deadline.remaining() {
             let remaining_ms = ((remaining - REPLY_MARGIN.min(remaining / 10)).as_millis() as u64).max(1);
             let requested_ms = headers.get(TIMEOUT_MS).and_then(|value| value.to_str().ok()?.parse().ok());
             headers.insert(TIMEOUT_MS, remaining_ms.min(requested_ms.unwrap_or(u64::MAX)).into());
         }
-        if !headers.contains_key("traceparent") {
+        if !self.trace_headers.is_empty() && !headers.contains_key("traceparent") {
             headers.extend(self.trace_headers.clone());
         }
-        if request.method().is_safe() {
-            // The length of a guest's body is unknown even if it is empty, and a query must have none.
-            *request.body_mut() = Body::empty();
-        }
-        // The object may run in the task of its call, which must not be the task that runs this guest.
-        let call = inner::dispatch(Arc::clone(&self.server), caller, request);
-        Ok(AbortOnDropHandle::new(self.threads.spawn(run_on_call_threads(call))))
+        Ok(caller)
     }
 
-    fn send_inner(&self, request: Request) -> SendFuture {
-        let call = self.start_inner(request);
+    /// Queues an inner call, which holds `reservation` until it starts. Dropping the result cancels the call.
+    fn start<T: Send + 'static, R: Send + 'static>(
+        &self,
+        call: BoxFuture<'static, T>,
+        reservation: R,
+    ) -> impl Future<Output = Result<T, Problem>> + use<T, R> {
+        let (mut sender, receiver) = oneshot::channel();
+        let call = async move {
+            drop(reservation);
+            tokio::select! {
+                biased;
+                () = sender.closed() => {}
+                output = call => drop(sender.send(output)),
+            }
+        };
+        // If the queue is closed, this drops the sender.
+        let _ = self.inner_calls.unbounded_send(Box::pin(call));
+        receiver.map(|output| {
+            output.map_err(|_| Problem::new(Code::OwnerLost, "the request that made this call has ended"))
+        })
+    }
+
+    fn send_inner(&self, mut request: Request) -> SendFuture {
+        let call = self.admit(None, request.headers_mut()).map(|caller| {
+            if request.method().is_safe() {
+                // The length of a guest's body is unknown even if it is empty, and a query must have none.
+                *request.body_mut() = Body::empty();
+            }
+            self.start(inner::dispatch(Arc::clone(&self.server), caller, request), ())
+        });
         Box::pin(async move {
-            let response = match call {
-                Ok(call) => call.await.map_err(|error| OutgoingError::Protocol(error.to_string()))?,
-                Err(problem) => problem.into_response(),
-            };
+            let response = async { call?.await }.await.unwrap_or_else(Problem::into_response);
             let to_guest =
                 |body: Body| body.map_err(|error| OutgoingError::Protocol(error.to_string())).boxed_unsync();
             Ok((response.map(to_guest), ready(()).boxed()))
         })
+    }
+
+    /// The inner error is the response to a call that was started.
+    async fn call_object(
+        &self,
+        call: ObjectCall,
+        slot: RequestSlot,
+    ) -> Result<Result<Vec<u8>, Response>, Problem> {
+        // Unlike the body of a request, these bytes have left the guest's memory before the call may start.
+        let bytes = invoke::head_bytes(&call) + call.body.len();
+        let reservation = self.server.gateways.in_flight.reserve_bytes(bytes as u64)?;
+        let _permit =
+            slot.acquire().await.map_err(|error| Problem::new(Code::Overloaded, error.to_string()))?;
+        self.has_sent.store(true, Ordering::SeqCst);
+        let mut headers = invoke::parse(&call, &self.server.limits)?;
+        let caller = self.admit(Some(&call.subject), &mut headers)?;
+        self.start(Box::pin(invoke::execute(Arc::clone(&self.server), caller, call, headers)), reservation)
+            .await
     }
 
     fn send_outside(&self, mut request: Request<OutgoingBody>, timeouts: OutgoingTimeouts) -> SendFuture {
@@ -144,5 +196,22 @@ impl OutgoingHttp for Egress {
             true => self.send_inner(request.map(Body::new)),
             false => self.send_outside(request, timeouts),
         }
+    }
+}
+
+impl ObjectInvoker for Egress {
+    fn invoke(
+        self: Arc<Self>,
+        call: ObjectCall,
+        slot: RequestSlot,
+    ) -> BoxFuture<'static, Result<Vec<u8>, ObjectCallFailure>> {
+        Box::pin(async move {
+            let response = match self.call_object(call, slot).await {
+                Ok(Ok(reply)) => return Ok(reply),
+                Ok(Err(response)) => response,
+                Err(problem) => problem.into_response(),
+            };
+            Err(invoke::to_failure(response).await)
+        })
     }
 }

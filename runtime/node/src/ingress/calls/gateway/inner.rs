@@ -1,5 +1,6 @@
 //! Passes a gateway's inner requests and forwards to the handlers of the client API, under its identity.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::extract::{Request, State};
@@ -26,10 +27,18 @@ const FORWARD: &str = "shardloom-forward";
 /// Maximum size of a decoded subject. It fits an email address with a session ID, and each socket stores it.
 const SUBJECT_BYTES_MAX: usize = 512;
 
-/// Returns the identity for the values of a gateway's [`SUBJECT`] header.
+/// A subject that a gateway has named.
+pub(super) enum Subject<'a> {
+    /// A value of the [`SUBJECT`] header, which is percent-encoded.
+    Header(&'a [u8]),
+    /// The argument of the `objects` import.
+    Argument(&'a str),
+}
+
+/// Returns the identity of a call that names these subjects.
 pub(super) fn caller<'a>(
     gateway: &Workload,
-    mut subjects: impl Iterator<Item = &'a [u8]>,
+    mut subjects: impl Iterator<Item = Subject<'a>>,
 ) -> Result<Arc<GatewayCaller>, Problem> {
     let (Some(subject), None) = (subjects.next(), subjects.next()) else {
         let message =
@@ -40,7 +49,11 @@ pub(super) fn caller<'a>(
     let is_valid = |subject: &str| {
         subject.len() <= SUBJECT_BYTES_MAX && !subject.contains(char::is_control) && subject.trim() == subject
     };
-    let Some(subject) = percent_decode(subject).decode_utf8().ok().filter(|subject| is_valid(subject)) else {
+    let subject = match subject {
+        Subject::Header(value) => percent_decode(value).decode_utf8().ok(),
+        Subject::Argument(text) => Some(Cow::Borrowed(text)),
+    };
+    let Some(subject) = subject.filter(|subject| is_valid(subject)) else {
         let message = format!(
             "{SUBJECT} must be at most {SUBJECT_BYTES_MAX} bytes of percent-encoded UTF-8, without control \
              characters or surrounding spaces"
@@ -106,8 +119,11 @@ impl Forward {
         let is_object_path = path.starts_with(CALL_PREFIX) || path.starts_with(WEB_PREFIX);
         let path = PathAndQuery::try_from(path).ok().filter(|_| is_object_path);
         let path = path.ok_or_else(|| invalid("expected a percent-encoded path under /v1/call/ or /w/"))?;
-        let subjects =
-            reply.headers.iter().filter(|(name, _)| name == SUBJECT).map(|(_, value)| value.as_bytes());
+        let subjects = reply
+            .headers
+            .iter()
+            .filter(|(name, _)| name == SUBJECT)
+            .map(|(_, value)| Subject::Header(value.as_bytes()));
         let caller = caller(gateway, subjects).map_err(|problem| invalid(&problem.detail))?;
         let fields = reply.headers.iter().filter(|(name, _)| !name.starts_with("content-"));
         Ok(Some(Forward { path, caller, headers: headers::from_guest(fields.cloned().collect(), None) }))

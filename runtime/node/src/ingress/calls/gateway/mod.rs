@@ -1,11 +1,17 @@
 //! Requests to gateways. A file answers first, then the handler, then the fallback file.
 //!
-//! `run` executes the handler on this node, at most once. `egress` takes its outgoing requests, and `inner`
-//! passes those for objects, and forwarded sockets and feeds, to the handlers of the client API.
+//! `run` executes the handler on this node, at most once and within its `deadline`. `upload` receives the
+//! request body, and `reply` sends the response. `egress` takes the handler's outgoing requests and calls.
+//! `inner` passes requests for objects, and forwarded sockets and feeds, to the handlers of the client API,
+//! and `invoke` does the same for the `objects` import.
 
+mod deadline;
 mod egress;
 mod inner;
+mod invoke;
+mod reply;
 mod run;
+mod upload;
 
 use std::sync::Arc;
 
@@ -30,11 +36,11 @@ use crate::view::{View, Workload};
 pub(crate) async fn serve(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
     let route = match web::resolve(&server, request).await {
         Ok(route) if route.version.spec.is_gateway() => route,
-        Ok(route) => return web::serve(server, route).await,
+        Ok(route) => return Box::pin(web::serve(server, route)).await,
         Err(response) => return response,
     };
     let (version, started) = (Arc::clone(&route.version), route.started);
-    let result = Box::pin(handle(&server, route)).await;
+    let result = handle(&server, route).await;
     let mut response =
         result.unwrap_or_else(|problem| respond(&server, &version.name, Err(problem), None, started));
     headers::remove_routing(response.headers_mut());
@@ -73,7 +79,7 @@ async fn handle(server: &Arc<NodeServer>, route: WebRoute) -> Result<Response, P
         guest_headers.push((header::UPGRADE.to_string(), "websocket".to_owned()));
     }
     let (answer, body) =
-        Box::pin(run::execute(server, version, &gateway, target, guest_headers, &head.headers, body)).await?;
+        run::execute(server, version, &gateway, target, guest_headers, &head.headers, body).await?;
     if let Ok(reply) = &answer.result {
         if let Some(forward) = inner::Forward::from_reply(version, reply)? {
             drop(body);

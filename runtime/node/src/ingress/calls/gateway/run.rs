@@ -1,303 +1,187 @@
-//! Runs a request in a gateway's handler, and records the result.
+//! Runs a request in a gateway's handler.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
-use shardloom_api::logs::Failure;
-use shardloom_host::{BodyStreams, CallError, ErrorTail, NoState, Reply, TimeoutKind, meter_cpu};
-use shardloom_protocol::call::{Executed, GuestRequest, ReplySource};
-use shardloom_protocol::trailers::append_trailers;
-use shardloom_sharding::ids::{Epoch, ShardId};
-use shardloom_threads::run_on_call_threads;
-use tokio::sync::{mpsc, oneshot};
+use futures::FutureExt;
+use shardloom_host::{CallError, GatewayRequest, Reply, Request, TimeoutKind, meter_cpu};
+use shardloom_protocol::call::{Executed, GuestRequest};
+use shardloom_threads::{run_on_call_threads, time_poll};
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
-use super::egress::Egress;
+use super::deadline::Deadline;
+use super::egress::{Egress, InnerCalls};
+use super::reply::{Answer, ReplyChannel, failure_report};
+use super::upload::{self, RequestBody, Upload};
 use crate::calls::gateways::{Gateway, GatewayInstance};
 use crate::calls::in_flight::InFlightPermit;
-use crate::calls::outcome::{self, CallLocation, CallOutcome, CallResponse, Waiter};
-use crate::calls::records::CallRecorder;
-use crate::calls::records::failures::{FailureReport, request_failure};
+use crate::calls::outcome::CallResponse;
 use crate::calls::records::load_meter::Usage;
-use crate::calls::records::version_counts::{CallTracker, is_version_error};
-use crate::calls::task::failure_report::{describe_failure, format_diagnostics, log_hint};
-use crate::calls::task::streamed::StreamMonitor;
 use crate::calls::task::warm_instance::to_host_request;
-use crate::ingress::calls::web::stream::{CHUNKS_MAX, RESERVED_BYTES, request_body, response_body};
+use crate::ingress::calls::web::stream::response_body;
 use crate::ingress::calls::{self, CallTarget, Fields, grpc};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::Workload;
 
-type RunResult = Result<CallResponse, Problem>;
-
-/// A request that has its instance.
-struct HandlerRun {
-    server: Arc<NodeServer>,
-    version: Arc<Workload>,
-    request: GuestRequest,
-    egress: Arc<Egress>,
-    last_output: ErrorTail,
-    started: Instant,
-    deadline: Instant,
+/// A request that is ready for its handler.
+struct ReceivedRequest {
+    /// The method and the target, for failure reports.
+    summary: GuestRequest,
+    request: Request,
+    upload: Option<Upload>,
+    reservation: InFlightPermit,
 }
 
-/// Returns the handler's answer, and its body if that is streamed.
+/// A request whose handler has started.
+struct HandlerRun {
+    channel: Arc<ReplyChannel>,
+    /// Counts the request against `limits.gateway_requests_max`.
+    permit: OwnedSemaphorePermit,
+    cpu: Duration,
+}
+
+/// Returns the handler's answer, and the rest of its body if that is streamed.
 ///
 /// # Cancel safety
-/// A buffered request runs to its end, so that neither a client's disconnect nor its timeout stops it between
-/// two writes.
+/// A handler runs to its end, so that neither a client's disconnect nor its timeout stops it between two
+/// writes.
 pub(super) async fn execute(
     server: &Arc<NodeServer>,
     version: &Arc<Workload>,
     gateway: &Arc<Gateway>,
     target: CallTarget,
-    headers: Fields,
+    mut headers: Fields,
     client_headers: &HeaderMap,
     body: Body,
 ) -> Result<(CallResponse, Option<Body>), Problem> {
     let timeout = calls::timeout(&server.timings, version, client_headers)?;
-    let idle_max = Duration::from_millis(server.timings.body_idle_ms);
-    let mut request = GuestRequest {
-        key: target.key,
-        method: target.method,
-        headers,
-        body: Bytes::new(),
-        http: target.http,
-    };
     let mut reservation = server.gateways.in_flight.reserve(0)?;
-    let mut length = calls::content_length(client_headers)?
-        .filter(|_| client_headers.contains_key(header::CONTENT_LENGTH));
-    let (streams, part_receiver) = if version.streams() {
-        reservation.grow(RESERVED_BYTES)?;
-        let (parts, part_receiver) = mpsc::channel(CHUNKS_MAX);
-        (Some(BodyStreams { body: request_body(body, idle_max), parts, idle_max }), Some(part_receiver))
-    } else {
-        let body_max = server.limits.body_bytes_max;
-        if length > Some(body_max) {
-            return Err(calls::body_too_large(body_max));
-        }
-        let (body, trailers) = calls::read_body(body, body_max, idle_max, &mut reservation).await?;
-        length = length.or((!body.is_empty()).then_some(body.len() as u64));
-        append_trailers(&mut request.headers, trailers);
-        request.body = body;
-        (None, None)
-    };
-    request.headers.splice(..0, length.map(|bytes| (header::CONTENT_LENGTH.to_string(), bytes.to_string())));
+    let (body, length) = upload::receive(server, version, client_headers, body, &mut reservation).await?;
+    headers.splice(..0, length.map(|bytes| (header::CONTENT_LENGTH.to_string(), bytes.to_string())));
+    let span = server.router.records.traces.start_call(&version.name, &target.method, &mut headers);
 
-    let span = server.router.records.traces.start_call(&version.name, &request.method, &mut request.headers);
-    // A buffered body stays with its run, and a streamed one with the response.
-    let (for_run, for_response) =
-        if streams.is_none() { (Some(reservation), None) } else { (None, Some(reservation)) };
-    let result = start(server, version, Arc::clone(gateway), request, streams, for_run, timeout).await;
+    let CallTarget { key, method, http, .. } = target;
+    let summary = GuestRequest { key, method, headers: Fields::new(), body: Bytes::new(), http };
+    let request = Request { headers, ..to_host_request(&summary) };
+    let (request, upload) = match body {
+        RequestBody::Complete { bytes, trailers } => {
+            (Request { body: bytes.into(), trailers, ..request }, None)
+        }
+        RequestBody::Streamed(upload) => (request, Some(upload)),
+    };
+    let received = ReceivedRequest { summary, request, upload, reservation };
+    let (result, rest) = match start(server, version, gateway, received, timeout).await {
+        Ok(Answer { response, rest }) => (Ok(response), rest),
+        Err(problem) => (Err(problem), None),
+    };
     if let Some(span) = span {
         calls::end_span(span, &result);
     }
-    let answer = result?;
-    let body = part_receiver.zip(for_response).map(|(parts, reservation)| match &answer.result {
+    let response = result?;
+    let rest = rest.map(|(parts, reservation)| match &response.result {
         Ok(head) if grpc::is_trailers_only(&head.headers) => Body::empty(),
         _ => response_body(parts, reservation, None, grpc::unfinished_trailers(client_headers)),
     });
-    Ok((answer, body))
+    Ok((response, rest))
 }
 
-/// Starts the handler in a task of its own, and waits up to the client's `timeout` for its response head.
+/// Starts the handler, and waits up to the client's `timeout` for its response head.
 async fn start(
     server: &Arc<NodeServer>,
     version: &Arc<Workload>,
-    gateway: Arc<Gateway>,
-    request: GuestRequest,
-    streams: Option<BodyStreams>,
-    reservation: Option<InFlightPermit>,
+    gateway: &Arc<Gateway>,
+    ReceivedRequest { summary, request, upload, reservation }: ReceivedRequest,
     timeout: Duration,
-) -> RunResult {
+) -> Result<Answer, Problem> {
     let started = Instant::now();
-    let client_deadline = started + timeout;
-    let deadline = started + timeout.max(calls::timeout(&server.timings, version, &HeaderMap::new())?);
-    let admission =
-        async { Ok((gateway.admit()?, server.gateways.acquire(&gateway, &server.router).await?)) };
-    let admission = tokio::time::timeout_at(client_deadline, admission).await.unwrap_or_else(|_| {
+    let admission = async { Ok((gateway.admit()?, server.gateways.acquire(gateway, &server.router).await?)) };
+    let admission = tokio::time::timeout_at(started + timeout, admission).await.unwrap_or_else(|_| {
         let message = format!("the deadline passed while this node was loading {}", version.name);
         Err(Problem::new(Code::DeadlineExceeded, message).executed(Executed::No))
     });
     let (permit, instance) = admission.inspect_err(|problem| {
-        let report = failure_report(version, &request, problem.code.name(), problem.detail.clone());
+        let report = failure_report(version, &summary, problem.code.name(), problem.detail.clone());
         server.router.records.failures.record(&report);
     })?;
-    let run = HandlerRun {
-        server: Arc::clone(server),
-        version: Arc::clone(version),
-        egress: Egress::attach(server, version, &instance, &request.headers, deadline),
-        last_output: instance.handler.error_tail(),
-        request,
-        started,
-        deadline,
-    };
-    let (reply, result) = oneshot::channel();
-    let handle = async move {
-        match streams {
-            Some(streams) => Box::pin(run.stream(instance, streams, reply)).await,
-            None => {
-                let mut reply = Some(reply);
-                let result = run.call(instance, &gateway, &mut reply).await;
-                // The client's next request must find the permit free.
-                drop((permit, reservation));
-                if let Some(reply) = reply {
-                    let _ = reply.send(result);
-                }
-            }
-        }
-    };
-    let (node, version) = (Arc::clone(server), Arc::clone(version));
-    server.gateways.tasks.spawn(run_on_call_threads(async move {
-        let mut cpu = Duration::ZERO;
-        meter_cpu(Box::pin(handle).as_mut(), |used| cpu += used).await;
-        node.gateways.load.record(&version.name, None, Usage::call(false, cpu));
-    }));
+
+    let handler_timeout = timeout.max(calls::timeout(&server.timings, version, &HeaderMap::new())?);
+    let idle_max = Duration::from_millis(server.timings.body_idle_ms);
+    let deadline = Arc::new(Deadline::new(started, handler_timeout, idle_max));
+    let (egress, inner_calls) = Egress::attach(server, version, &instance, &request.headers, &deadline);
+    let (channel, answer) = ReplyChannel::new(egress, summary, instance.handler.error_tail(), reservation);
+    let mut guest = Box::pin(run_guest(Arc::clone(gateway), instance, request, upload, Arc::clone(&channel)));
+    let mut run = HandlerRun { channel, permit, cpu: Duration::ZERO };
+    // A handler that waits for nothing needs no task and no timer.
+    match time_poll(|| meter_cpu(guest.as_mut(), |used| run.cpu += used).now_or_never()) {
+        Some(result) => run.end(result),
+        None => drop(server.gateways.tasks.spawn(run_on_call_threads(run.supervise(guest, inner_calls)))),
+    }
     tokio::select! {
         biased;
-        result = result => {
-            result.unwrap_or_else(|_| Err(Problem::new(Code::OwnerLost, "the node is shutting down")))
+        answer = answer => {
+            answer.unwrap_or_else(|_| Err(Problem::new(Code::OwnerLost, "the node is shutting down")))
         }
         // At its own deadline, the handler reports a more specific error.
-        () = tokio::time::sleep_until(client_deadline), if client_deadline < deadline => {
+        () = deadline.expired(handler_timeout - timeout), if timeout < handler_timeout => {
             let message = "the client's timeout has passed, but the gateway continues with the request";
             Err(Problem::new(Code::DeadlineExceeded, message).executed(Executed::Unknown))
         }
     }
 }
 
-impl HandlerRun {
-    /// Runs the handler to its end. Takes `reply` if the response is complete before that.
-    async fn call(
-        self,
-        mut instance: GatewayInstance,
-        gateway: &Gateway,
-        reply: &mut Option<oneshot::Sender<RunResult>>,
-    ) -> RunResult {
-        let early_reply = instance.handler.early_reply();
-        let (request, deadline) = (to_host_request(&self.request), self.deadline.into_std());
-        let mut call = pin!(instance.handler.call_owned(request, deadline, Arc::new(NoState)));
-        let (handler, output) = tokio::select! {
-            biased;
-            end = &mut call => end,
-            Ok(response) = early_reply => {
-                if let Some(reply) = reply.take() {
-                    let location = self.location();
-                    let result = outcome::classify(Ok(response));
-                    let _ = reply.send(result.map(|result| CallResponse { location, result }));
-                }
-                call.await
-            }
-        };
-        instance.handler = handler;
-        let result = self.finish(output.result, reply.is_none());
+/// Runs the guest to its end, and releases its instance.
+async fn run_guest(
+    gateway: Arc<Gateway>,
+    mut instance: GatewayInstance,
+    request: Request,
+    upload: Option<Upload>,
+    channel: Arc<ReplyChannel>,
+) -> Result<Reply, CallError> {
+    let egress = Arc::clone(&channel.egress);
+    let (streamed_body, upload) = upload.map(|upload| upload.start(Arc::clone(&egress.deadline))).unzip();
+    let gateway_request = GatewayRequest { streamed_body, responder: channel, objects: egress };
+    let result;
+    (instance.handler, result) = instance.handler.serve(request, gateway_request).await;
+    // The next request must not be able to read the body of this one.
+    if !upload.is_some_and(|upload| upload.is_open()) {
         gateway.release(instance);
-        result
     }
-
-    async fn stream(
-        self,
-        mut instance: GatewayInstance,
-        streams: BodyStreams,
-        reply: oneshot::Sender<RunResult>,
-    ) {
-        let router = &self.server.router;
-        let monitor = StreamMonitor {
-            records: Arc::clone(&router.records),
-            report: failure_report(&self.version, &self.request, Code::NoResponse.name(), String::new()),
-            counts: Some(router.version_counts.for_version(&self.version)),
-        };
-        let (head_sender, head) = oneshot::channel();
-        let (request, deadline) = (to_host_request(&self.request), self.deadline.into_std());
-        let run =
-            monitor.run(&mut instance.handler, request, streams, deadline, Arc::new(NoState), head_sender);
-        let send_head = async {
-            let Ok(output) = head.await else { return };
-            self.egress.lift_deadline();
-            // The client may have disconnected.
-            let _ = reply.send(self.finish(output.result, false));
-        };
-        tokio::join!(run, send_head);
-    }
-
-    /// Records the guest's result, and converts it for the client.
-    fn finish(&self, result: Result<Reply, CallError>, has_replied: bool) -> RunResult {
-        let error = result.as_ref().err().cloned();
-        match outcome::classify(result) {
-            Ok(answer) => {
-                let location = self.location();
-                let CallLocation { epoch, version, reply_source, .. } = location;
-                let outcome =
-                    CallOutcome::Ran { epoch, version, given: reply_source, answer: answer.clone() };
-                let failure = (is_version_error(&outcome) == Some(true)).then(|| describe_failure(&answer));
-                self.record(&outcome, failure.map(|(name, reason)| self.report(name, reason, None)));
-                Ok(CallResponse { location, result: answer })
-            }
-            Err(mut problem) => {
-                if error == Some(CallError::Timeout(TimeoutKind::Deadline)) {
-                    problem = outcome::explain_timeout(problem, self.deadline - self.started, Waiter::Other);
-                    problem = outcome::to_deadline_exceeded(problem);
-                }
-                if has_replied {
-                    problem.detail.insert_str(0, "the response was sent, but a background task failed: ");
-                }
-                let report = self.report(problem.code.name(), problem.detail.clone(), error.as_ref());
-                problem.detail.push_str(&log_hint(&self.version.name, &report.failure.id));
-                self.record(&CallOutcome::Failed(problem.clone()), Some(report));
-                // Each inner call is its own transaction, so nothing is rolled back.
-                Err(if self.egress.has_sent() { problem.executed(Executed::Unknown) } else { problem })
-            }
-        }
-    }
-
-    /// A gateway runs on no shard, so its shard and epoch are zero.
-    fn location(&self) -> CallLocation {
-        CallLocation {
-            node: self.server.cluster.view().this_node,
-            shard: ShardId(0),
-            epoch: Epoch(0),
-            version: self.version.version,
-            reply_source: ReplySource::Now,
-        }
-    }
-
-    fn report(&self, outcome: &str, reason: String, error: Option<&CallError>) -> Box<FailureReport> {
-        Box::new(FailureReport {
-            diagnostics: format_diagnostics(&self.last_output, error),
-            is_referenced: error.is_some(),
-            ..failure_report(&self.version, &self.request, outcome, reason)
-        })
-    }
-
-    fn record(&self, outcome: &CallOutcome, failure: Option<Box<FailureReport>>) {
-        let router = &self.server.router;
-        let tracker = CallTracker {
-            counts: router.version_counts.for_version(&self.version),
-            recorder: CallRecorder::for_gateway(&router.records, &self.version),
-            started_at: self.started.into_std(),
-            failure,
-        };
-        tracker.record(outcome, std::time::Instant::now());
-    }
+    result
 }
 
-fn failure_report(
-    version: &Workload,
-    request: &GuestRequest,
-    outcome: &str,
-    reason: String,
-) -> FailureReport {
-    FailureReport {
-        workload: version.name.clone(),
-        shard: None,
-        failure: Failure { version: Some(version.version), key: None, ..request_failure(request, outcome) },
-        reason,
-        diagnostics: String::new(),
-        is_referenced: false,
+impl HandlerRun {
+    /// Runs the guest until it ends or its deadline passes, and its inner calls beside it.
+    async fn supervise(
+        mut self,
+        mut guest: Pin<Box<impl Future<Output = Result<Reply, CallError>>>>,
+        inner_calls: InnerCalls,
+    ) {
+        let egress = Arc::clone(&self.channel.egress);
+        let mut inner_calls = pin!(inner_calls.run());
+        let result = tokio::select! {
+            biased;
+            result = meter_cpu(guest.as_mut(), |used| self.cpu += used) => result,
+            () = egress.deadline.expired(Duration::ZERO) => Err(CallError::Timeout(TimeoutKind::Deadline)),
+            () = &mut inner_calls => unreachable!("the queue is open"),
+        };
+        drop(guest);
+        self.end(result);
+        // A guest can return without awaiting or cancelling a call.
+        egress.close();
+        inner_calls.await;
+    }
+
+    fn end(self, result: Result<Reply, CallError>) {
+        let Egress { server, gateway, .. } = &*self.channel.egress;
+        server.gateways.load.record(&gateway.name, None, Usage::call(false, self.cpu));
+        // The client's next request must find the permit free.
+        drop(self.permit);
+        self.channel.end(result);
     }
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{RawQuery, Request, State};
-use axum::http::{HeaderValue, Method, header};
+use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use shardloom_api::objects::AskQuery;
@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::subscription::StoredRequest;
 use super::{feed, upgrade};
+use crate::calls::outcome::CallResponse;
 use crate::calls::request::CallKind;
 use crate::ingress::admin_request::{PathParam, parse_query, read_body};
 use crate::ingress::auth::Authorized;
@@ -50,12 +51,21 @@ pub async fn handle_query(
         )
         .await);
     }
-    let stored_request = StoredRequest::new(server, target, parts.headers);
-    let result = stored_request.call(CallKind::Query(Arc::new(QuerySource::Client)), None, None).await;
-    let mut response =
-        respond(&stored_request.server, &stored_request.target.workload, result, Some(DEFAULT_TYPE), started);
+    let workload = target.workload.clone();
+    let result = execute(Arc::clone(&server), target, parts.headers).await;
+    let mut response = respond(&server, &workload, result, Some(DEFAULT_TYPE), started);
     response.headers_mut().entry(header::CACHE_CONTROL).or_insert(HeaderValue::from_static("no-store"));
     Ok(response)
+}
+
+/// Executes a client's query.
+pub(crate) async fn execute(
+    server: Arc<NodeServer>,
+    target: CallTarget,
+    headers: HeaderMap,
+) -> Result<CallResponse, Problem> {
+    let kind = CallKind::Query(Arc::new(QuerySource::Client));
+    StoredRequest::new(server, target, headers).call(kind, None, None).await
 }
 
 /// `POST /v1/workloads/{name}/ask`

@@ -11,6 +11,8 @@ use axum::extract::Request;
 use axum::http::uri::Authority;
 use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Redirect, Response};
+use futures::StreamExt;
+use http_body_util::{BodyStream, StreamBody};
 use shardloom_protocol::call::HttpTarget;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::live::FEED_HEADER;
@@ -25,7 +27,7 @@ use crate::calls::request::CallKind;
 use crate::ingress::calls;
 use crate::ingress::forwarded::{self, ForwardingInfo};
 use crate::ingress::hosts::{RoutedByHost, WEB_PREFIX};
-use crate::problem::{Code, Problem};
+use crate::problem::{Code, NodeResponseMarker, Problem};
 use crate::server::NodeServer;
 use crate::view::{View, Workload};
 
@@ -105,8 +107,8 @@ async fn relay(
     component_response(&server, &workload, result, body, head, started)
 }
 
-/// Builds the response from a component's answer, and from its `body` if that is streamed. `head` says
-/// whether the request's method was `HEAD`.
+/// Builds the response from a component's answer, and from the rest of its `body` if that is streamed.
+/// `head` says whether the request's method was `HEAD`.
 pub(super) fn component_response(
     server: &NodeServer,
     workload: &str,
@@ -127,8 +129,15 @@ pub(super) fn component_response(
         reply.filter(|reply| uses_component_length(reply.status)).and(reply_header(&header::CONTENT_LENGTH));
     let trailer = reply_header(&header::TRAILER).filter(|_| is_streamed);
     let mut response = respond(server, workload, result, None, started);
-    if let Some(body) = body {
-        *response.body_mut() = body;
+    // The node rejects a response whose start it cannot buffer.
+    if response.extensions().get::<NodeResponseMarker>().is_some() {
+        return response;
+    }
+    if let Some(rest) = body {
+        response = response.map(|start| match start.is_end_stream() {
+            true => rest,
+            false => Body::new(StreamBody::new(BodyStream::new(start).chain(BodyStream::new(rest)))),
+        });
     }
     for (name, value) in [(header::CONTENT_LENGTH, length), (header::TRAILER, trailer)] {
         if let Some(value) = value {
