@@ -11,7 +11,7 @@ use crate::project::{Language, Project, ProjectKind};
 use crate::sdk_files::{FileSet, Files, contents};
 
 /// The directory of the SDK, for languages in which it is a separate package.
-pub(super) const SDK: &str = "shardloom-guest/";
+pub(crate) const SDK: &str = "shardloom-guest/";
 
 /// The directory of the JavaScript client.
 pub(super) const CLIENT: &str = "shardloom-client/";
