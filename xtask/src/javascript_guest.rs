@@ -1,5 +1,4 @@
-//! Builds JavaScript and TypeScript guests with the SDK's script, which uses componentize-qjs to embed them
-//! in QuickJS.
+//! Builds JavaScript and TypeScript guests with the SDK's script, which embeds them in QuickJS.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,7 +10,7 @@ use crate::guest_build::{self, BuildStatus};
 use crate::wasm_target::{repository, run, succeeds};
 
 /// The parts of the SDK that a component depends on.
-const SDK: [&str; 4] = ["src", "bin", "wit", "package-lock.json"];
+const SDK: [&str; 5] = ["src", "bin", "engine", "wit", "package-lock.json"];
 
 /// Directories of build outputs and downloads next to a module.
 const GENERATED: [&str; 2] = ["target", "node_modules"];

@@ -17,8 +17,8 @@ pub(crate) fn embed() -> io::Result<()> {
         let directory = format!("{CHECKOUT}/{}", set.directory());
         for file in set.list(Path::new(CHECKOUT))? {
             let path = format!("/{directory}/{file}");
-            let text = format!("include_str!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {path:?}))");
-            source.push_str(&format!("(FileSet::{set:?}, {file:?}, {text}),\n"));
+            let bytes = format!("include_bytes!(concat!(env!(\"CARGO_MANIFEST_DIR\"), {path:?}))");
+            source.push_str(&format!("(FileSet::{set:?}, {file:?}, {bytes}),\n"));
             // An SDK's directory is not watched as a whole, because installed packages and test runs change
             // it. Python also writes `__pycache__` into every package that it imports. A new file in such a
             // directory is found once an existing file changes to import it.

@@ -12,7 +12,6 @@ import { BACKGROUND, featuresFor } from "./class-features.js";
 import { tolerant } from "./class-settings.js";
 import { declaredMigrations } from "./declared-migrations.js";
 import { MARKS, globalsUsedBy, modulesFor } from "./globals.js";
-import { instrument } from "./instrument.js";
 import { interfaces } from "./interfaces.js";
 import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
@@ -82,7 +81,7 @@ const withoutFeatures = standIns({ "src/class/features.js": featuresFor(""), ...
 /** Has the SDK do with `COMMON`: it needs no more of wasi:keyvalue than its first draft has. */
 const WITHIN_COMMON = [
   interfaces((name, importer) => (importer.startsWith(join(SDK, "src", sep)) ? name.replace("-draft2", "-draft") : name)),
-  standIns({ "src/mistake.js": 'export * from "./mistake-common.js";', "src/host-text.js": "export const withHostText = (handler) => handler;" }),
+  standIns({ "src/mistake.js": 'export * from "./mistake-common.js";' }),
 ];
 
 /** Any import of WASI 0.3 would deny a synchronous handler the node's faster engine. */
@@ -90,7 +89,7 @@ const withoutWasi3 = (name) => (name === "wasi:random/random@0.3.0" ? "wasi:rand
 
 /**
  * Looks at what a handler is made of. Gives `notes` for its author, and `bundle(entry)`, which bundles it behind a module of `src/entry`.
- * That gives the `script`, its `places`, the interface that is `exported`, whether it `isAsync`, and its `imports` of the host: those that
+ * That gives the `script`, its `places`, the interfaces that are `exported`, and its `imports` of the host: those that
  * most hosts have, where they are enough.
  *
  * `isFetch` says whether the module exports `{ fetch }`. If it is undefined, it is inferred from the code.
@@ -107,7 +106,9 @@ export async function survey(handler, minify, isFetch = undefined) {
   // `fetch` imports the types of wasi:http too. A handler that imports them itself is an HTTP component.
   const isHttp = uses("src/wasi-http.js") || (plain.imports.includes(HTTP) && !uses("src/wasi-message.js"));
   const isAsync = isHttp || plain.imports.includes(CLOCK) || ASYNCHRONOUS.test(code) || BACKGROUND.test(code);
-  const exported = isHttp ? "wasi:http/handler@0.3.0" : `shardloom:shard/${isAsync ? "async-handler" : "handler"}@0.1.0`;
+  const isBuffered = isHttp && Boolean(isFetch || exportsOwnHttpHandler(plain.script));
+  const exported = [isHttp ? "wasi:http/handler@0.3.0" : `shardloom:shard/${isAsync ? "async-handler" : "handler"}@0.1.0`];
+  if (isBuffered) exported.push("shardloom:shard/http-handler@0.1.0");
   const [named, notes] = [new Named(), new Set()];
   for (const path of plain.used.filter((path) => !path.startsWith(join(SDK, "src", sep)) && !POLYFILLS.test(path) && !NODE_POLYFILLS.test(path))) {
     const [text, isOwn] = [readFileSync(path, "utf8"), !path.includes(`${sep}node_modules${sep}`)];
@@ -121,13 +122,13 @@ export async function survey(handler, minify, isFetch = undefined) {
   const hasClass = uses("src/class/durable.js");
   const ranges = isHttp && !BUCKET_SCAN.test(code) ? WITHOUT_RANGES : {};
   async function bundle(entry) {
-    const shared = [generated({ entry, globals, isAsync, isHttp }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), ...resolvers];
+    const shared = [generated({ entry, globals, isAsync, isHttp, isBuffered }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), ...resolvers];
     const isDescription = entry === "described";
     const common = isHttp && (await bundleWith({ project, minify, plugins: [...WITHIN_COMMON, ...shared] }));
     const isCommon = common && common.imports.every((one) => COMMON.includes(one));
     const built = isCommon ? common : await bundleWith({ project, minify: minify && !isDescription, plugins: [interfaces(isAsync ? undefined : withoutWasi3), ...shared] });
-    const { script, columnOf } = isAsync ? instrument(built.script) : built;
-    return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(built.map), project, SDK, columnOf), imports: built.imports, exported, isAsync };
+    const { script, map, imports } = built;
+    return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(map), project, SDK), imports, exported };
   }
   return { notes: [...notes], bundle, code, hasClass, migrations, isFetch: Boolean(isFetch), sources: sourceFiles(plain.inputs) };
 }
@@ -137,6 +138,15 @@ function seemsToExportFetch(script, uses) {
   if (uses("src/wasi-http.js") || uses("src/class/durable.js")) return false;
   if (uses("src/index.js") && /^function serve\d*\(answer\d*\)/m.test(script)) return false;
   return /^ {2}default: \(\) =>/m.test(script);
+}
+
+/** Whether a bundle's handler is the very result of the SDK's `serve`, `serveFetch` or `serveWorker`. A wrapper would expect wasi:http. */
+function exportsOwnHttpHandler(script) {
+  const namespace = script.match(/(?<== handlerOf\d*\()[\w$]+(?=\);)/g)?.at(-1);
+  const [members] = script.slice(script.indexOf(`__export(${namespace}, {`)).split("});", 1);
+  const [, variable] = /^ {2}handler: \(\) => ([\w$]+)/m.exec(members) ?? /^ {2}default: \(\) => ([\w$]+)/m.exec(members) ?? [];
+  const creators = Array.from(script.matchAll(/^function (serve(?:Fetch|Worker)?\d*)\((?:answer|worker)\d*\)/gm), ([, name]) => name);
+  return creators.some((name) => script.includes(`\nvar ${variable} = ${name}(`));
 }
 
 /** Returns the absolute paths of the inputs outside `node_modules`. esbuild appends import attributes to some names. */
@@ -172,14 +182,14 @@ function codeToScan({ script, inputs }) {
 }
 
 /** Provides the module `main`, which defines the globals in order and then evaluates a module of `src/entry`. */
-function generated({ entry, globals, isAsync, isHttp }) {
+function generated({ entry, globals, isAsync, isHttp, isBuffered }) {
   const main = [
-    isAsync ? 'import "./promises.js";' : "",
+    'import "./stack.js";',
+    isAsync ? 'import "./entry/hooks.js";' : 'import { setHooks } from "#engine"; import { endBy } from "./mistake.js"; setHooks({ fatal: endBy });',
     ...globals.map((_, index) => `import "${GENERATED}:${index}";`),
-    `import { handler as unwrapped } from "./entry/${entry === "deferred" && isAsync ? "deferred-async" : entry}.js";`,
-    'import { withHostText } from "./host-text.js";',
-    `import { wrapHandler } from "./well-formed.js"; const handler = withHostText(${isHttp ? "unwrapped" : "wrapHandler(unwrapped)"});`,
+    `import { handler } from "./entry/${entry === "deferred" && isAsync ? "deferred-async" : entry}.js";`,
     isAsync && !isHttp ? 'import { asynchronous } from "./entry/asynchronous.js"; export const asyncHandler = asynchronous(handler);' : "export { handler };",
+    isBuffered ? "export const httpHandler = { handle: handler.handleBuffered };" : "",
   ];
   const defining = ({ path, names }) => `import { ${names} } from "./${path}";
     for (const [name, value] of Object.entries({ ${names} })) Object.defineProperty(globalThis, name, { value, configurable: true, writable: true });`;

@@ -4,26 +4,11 @@
 
 import { parse } from "acorn";
 
-import { marker } from "../src/entry/description.js";
-
 /** The global in which `tolerant` collects the errors that it skips. */
 const SKIPPED = "globalThis.__shardloomSkipped";
 const NEEDS_DEPLOYMENT = "decorators and settings cannot depend on configuration values. Without those, top-level code failed with";
 /** Code that fails the build, and names a skipped statement's error as a likely cause. */
 const RETHROW = `if (${SKIPPED}) error.message += " (${NEEDS_DEPLOYMENT} " + ${SKIPPED} + ")"; throw error`;
-
-/**
- * Returns the description that `leaveDescription` left in a component, if there is one.
- *
- * @param {Uint8Array} component
- * @returns {{ name: string, settings: object, helpers: string[], methods: string[] } | undefined}
- */
-export function descriptionIn(component) {
-  const bytes = Buffer.from(component.buffer, component.byteOffset, component.length);
-  const opening = Buffer.from([0xfd, ...marker()]);
-  const start = bytes.indexOf(Buffer.concat([opening, Buffer.from('{"name":')]));
-  return start === -1 ? undefined : JSON.parse(bytes.toString("utf8", start + opening.length, bytes.indexOf(0xfd, start + 1)));
-}
 
 /**
  * Encodes an unsigned LEB128 number.

@@ -8,10 +8,10 @@ import { realpath, writeFile } from "node:fs/promises";
 import { join, resolve } from "node:path";
 import { parseArgs } from "node:util";
 
-import { componentize } from "componentize-qjs";
 import { build } from "esbuild";
 
 import { SDK, refuseStrangers } from "./bundle.js";
+import { componentize } from "./engine.js";
 import { withoutNativeEncodings } from "./polyfills.js";
 import { textFiles } from "./text-files.js";
 
@@ -41,6 +41,7 @@ async function bundle(entry) {
     write: false,
     metafile: true,
     logLevel: "silent",
+    external: ["#engine"],
     inject: GLOBALS.map((path) => join(SDK, "src", path)),
     define: { "process.env.NODE_ENV": '"production"' },
     plugins: [withoutNativeEncodings, textFiles],
@@ -57,16 +58,16 @@ async function main() {
   const { world = "", wit, out } = values;
   const [source, names] = [positionals[0], WORLDS.get(world)];
   if (!source || !names || !wit || !out) throw new Error(USAGE);
-  const jsSource = await bundle(`
+  const script = await bundle(`
     import { ${names.source} as implementation } from ${JSON.stringify(resolve(source))};
     import { adapt } from ${JSON.stringify(join(SDK, "src/placement", names.adapter))};
     export const ${names.exported} = adapt(implementation);
   `);
-  const { component } = await componentize({ witPath: resolve(wit), world, jsSource, stubWasi: true, sync: true });
+  const { component } = componentize({ script, world: `include shardloom:shard/${world}@0.1.0;` }, resolve(wit));
   await writeFile(out, component);
 }
 
 main().catch((error) => {
-  console.error(`error: ${error.message.replace(/^.*Failed to finish JavaScript module evaluation: /s, "")}`);
+  console.error(`error: ${error.message}`);
   process.exitCode = 1;
 });

@@ -1,13 +1,6 @@
 // The host's interfaces in a bundle. Their integers of 64 bits are numbers, as `src/world.d.ts` says; QuickJS has BigInts for them.
 
-import { fileURLToPath } from "node:url";
-
-import { STRING_IMPORTS, wrapperOf } from "./string-imports.js";
-
 const NAMESPACE = "with-numbers";
-/** The layer between that one and the host, which repairs strings. */
-const WELL_FORMED = "well-formed";
-const SOURCES = fileURLToPath(new URL("../src", import.meta.url));
 const SHARED = "const wide = (number) => BigInt(Math.trunc(number) || 0), narrow = (value) => (value === null ? null : Number(value));";
 
 const ATOMICS = "export const increment = (bucket, key, delta) => narrow(host.increment(bucket, key, wide(delta)));";
@@ -36,17 +29,16 @@ export function interfaces(renamed = (name) => name) {
   return {
     name: "interfaces",
     setup({ onResolve, onLoad }) {
+      onResolve({ filter: /^#engine$/ }, ({ path }) => ({ path, external: true, sideEffects: false }));
       onResolve({ filter: /^(wasi|shardloom):/ }, ({ path: name, importer, namespace }) => {
-        if (namespace === WELL_FORMED) return { path: name, external: true, sideEffects: false };
         const path = namespace === NAMESPACE ? name : renamed(name, importer);
         if (namespace !== NAMESPACE && path in WITH_NUMBERS) return { path, sideEffects: false, namespace: NAMESPACE };
-        return { path, sideEffects: false, ...(path in STRING_IMPORTS ? { namespace: WELL_FORMED } : { external: true }) };
+        return { path, sideEffects: false, external: true };
       });
-      onLoad({ filter: /./, namespace: WELL_FORMED }, ({ path }) => ({ contents: wrapperOf(path), resolveDir: SOURCES }));
       onLoad({ filter: /./, namespace: NAMESPACE }, ({ path }) => ({ contents: `import * as host from "${path}";\n${SHARED}\n${WITH_NUMBERS[path]}` }));
     },
   };
 }
 
 /** Whether a source of a bundle's map is one of these modules. */
-export const isInterface = (source) => source.startsWith(`${NAMESPACE}:`) || source.startsWith(`${WELL_FORMED}:`);
+export const isInterface = (source) => source.startsWith(`${NAMESPACE}:`);

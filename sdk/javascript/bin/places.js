@@ -10,10 +10,10 @@ import { isInterface } from "./interfaces.js";
 export const GENERATED = "shardloom-generated";
 
 /**
- * The files and ranges of a source map whose sources are named from `directory`. What the SDK is made of is null. Lines and columns
- * begin with 1, as QuickJS counts them. `columnOf(line, column)` accounts for code that was inserted after the map was made.
+ * Encodes the ranges and files of a source map whose sources are named from `directory`. What the SDK is made of is null. Lines and
+ * columns begin with 1, as QuickJS counts them.
  */
-export function placesOf(map, directory, sdk, columnOf = (_, column) => column) {
+export function placesOf(map, directory, sdk) {
   const own = ["src", "node_modules"].map((part) => join(sdk, part, sep));
   const files = map.sources.map((source) => {
     const path = resolve(directory, source);
@@ -23,11 +23,13 @@ export function placesOf(map, directory, sdk, columnOf = (_, column) => column) 
   let last = "";
   for (const [line, segments] of decode(map.mappings).entries()) {
     for (const [column, file, itsLine] of segments) {
-      const place = `${file}:${itsLine}`;
-      if (file === undefined || place === last) continue;
+      if (file === undefined) continue;
+      const place = files[file] === null ? "hidden" : `${file}:${itsLine}`;
+      if (place === last) continue;
       last = place;
-      ranges.push(line + 1, columnOf(line, column) + 1, file, itsLine + 1);
+      ranges.push(line + 1, column + 1, file, itsLine + 1);
     }
   }
-  return { files, ranges };
+  const table = Uint32Array.from([ranges.length].concat(ranges));
+  return Buffer.concat([new Uint8Array(table.buffer), Buffer.from(JSON.stringify(files))]);
 }

@@ -1,32 +1,20 @@
 // The lifetime of an asynchronous call. It owns the timeouts, requests and bodies that its code starts, and
 // cancels what is left of them when it ends, so that they neither block the object nor resume in a later call.
 
-/// <reference path="./engine.d.ts" />
+/// <reference path="./wasi.d.ts" />
 
 import { waitFor } from "wasi:clocks/monotonic-clock@0.3.0";
+
+import { hasJobs, onIdle } from "#engine";
 
 import { context, owningCall } from "./context.js";
 import { endBy } from "./mistake.js";
 import { reportUnhandled, uncaught, unhandled } from "./rejections.js";
 import { RequestQueue } from "./request-queue.js";
 
-/** The duration of the wait that detects an empty microtask queue. The host completes it only after that. */
-export const PROBE_NS = 1n;
-
-/** Microtasks to let pass before starting that wait. Most calls finish or start an operation sooner. */
-const SPIN_TICKS = 64;
-
-/** Microtasks without a change of context after which housekeeping has finished. The engine's own steps take at most 3. */
-const QUIET_TICKS = 8;
-
-/** Microtasks without a continuation after which code counts as idle. A `catch` that only passes a value on takes one. */
-const IDLE_TICKS = 16;
-
 const STALLED =
   "the call can never finish: it awaits a promise, but no timeout or request is pending that could settle it. " +
   "Look for an unhandled rejection above, or for a promise kept from an earlier call";
-
-const enqueue = globalThis.queueMicrotask;
 
 /** @type {Call | undefined} */
 let latest;
@@ -34,50 +22,40 @@ let latest;
 /** @type {Promise<void> | undefined} */
 let housekeeping;
 
-/**
- * Runs the overdue housekeeping timeouts. If there were any, returns a promise that resolves after the microtasks that
- * they started. A call must not run before then: the engine calls a thenable in whichever context is current.
- */
+/** The number of pending results of `whenIdle`. */
+let idleWaiters = 0;
+
+/** Runs the overdue housekeeping timeouts. If there were any, returns a promise that resolves after the microtasks that they started. */
 export function runHousekeeping() {
   if (housekeeping !== undefined || !context.runOverdue?.()) return housekeeping;
   context.isHousekeeping = true;
-  const idle = (context.current = {});
-  let ticks = 0;
-  return (housekeeping = new Promise((resolve) => {
-    const spin = () => {
-      ticks = context.current === idle ? ticks + 1 : 0;
-      context.current = idle;
-      if (ticks < QUIET_TICKS) return enqueue(spin);
-      context.isHousekeeping = false;
-      housekeeping = undefined;
-      resolve();
-    };
-    enqueue(spin);
+  return (housekeeping = whenIdle().then(() => {
+    context.isHousekeeping = false;
+    housekeeping = undefined;
   }));
 }
 
 /**
- * Resolves once the pending continuations have run. It is much cheaper than a wait, and lets no host operation complete.
+ * Resolves once the pending continuations have run. No host operation completes meanwhile.
  *
  * @returns {Promise<void>}
  */
 export function whenIdle() {
-  if (context.whenIdle !== undefined) return context.whenIdle();
-  let [ticks, seen] = [0, context.resumptions];
+  idleWaiters++;
   return new Promise((resolve) => {
-    const spin = () => {
-      ticks = context.resumptions === seen ? ticks + 1 : 0;
-      seen = context.resumptions;
-      if (ticks < IDLE_TICKS) enqueue(spin);
-      else resolve();
-    };
-    enqueue(spin);
+    onIdle(() => {
+      idleWaiters--;
+      resolve();
+    });
   });
 }
 
+/** Whether the running code is the last that can run without the host, so that `whenIdle` would wait for nothing. */
+export const isIdle = () => idleWaiters === 0 && !hasJobs();
+
 /** Starts a call, and makes it the context of the running code. */
 export function beginCall() {
-  uncaught.clear();
+  if (uncaught.size > 0) uncaught.clear();
   latest = new Call();
   context.current = { call: latest };
   return latest;
@@ -119,6 +97,8 @@ export class Call {
   hasCheckpoint = false;
   /** Whether the instance would have ended without that checkpoint. The call must then fail. */
   hasFatalError = false;
+  /** Whether the call has failed because it could not continue. */
+  hasStalled = false;
   /** @type {CallSeries | undefined} */
   series;
   /** Whether `finish` has yet to run. Workers, workflow turns and background work have rules of their own. */
@@ -133,8 +113,8 @@ export class Call {
   cancelledTimeout;
   /** The number of host operations in flight. */
   #pending = 0;
-  /** @type {Set<() => void>} */
-  #cleanups = new Set();
+  /** @type {Set<() => void> | undefined} */
+  #cleanups;
   #isChecking = false;
   /** @type {((error: Error) => void) | undefined} */
   #onStall;
@@ -177,7 +157,11 @@ export class Call {
    * @returns {Promise<void> | undefined}
    */
   finish() {
-    return this.isStrict ? this.#finish() : undefined;
+    if (!this.isStrict) return undefined;
+    const isClean = uncaught.size === 0 && !this.freshTimeouts?.size && this.#pending === 0 && isIdle();
+    if (!isClean) return this.#finish();
+    this.isStrict = false;
+    return undefined;
   }
 
   async #finish() {
@@ -197,7 +181,7 @@ export class Call {
   async expectNoError() {
     await whenIdle();
     if (uncaught.size === 0) return;
-    const [first] = uncaught;
+    const [first] = uncaught.values();
     reportUnhandled();
     throw first;
   }
@@ -255,8 +239,8 @@ export class Call {
    * @param {() => void} cleanup
    */
   defer(cleanup) {
-    this.#cleanups.add(cleanup);
-    return () => void this.#cleanups.delete(cleanup);
+    (this.#cleanups ??= new Set()).add(cleanup);
+    return () => void this.#cleanups?.delete(cleanup);
   }
 
   /**
@@ -266,50 +250,39 @@ export class Call {
    */
   end() {
     this.hasEnded = true;
-    for (const cleanup of this.#cleanups) cleanup();
-    this.#cleanups.clear();
-    this.#isChecking = false;
-    this.check();
+    if (this.#cleanups !== undefined) {
+      for (const cleanup of this.#cleanups) cleanup();
+      this.#cleanups = undefined;
+    }
     return this.#pending === 0 ? undefined : new Promise((resolve) => (this.#onIdle = resolve));
   }
 
-  /** Schedules a check for unhandled rejections and for a stall, to run once the microtask queue is empty. */
+  /** Schedules a check for unhandled rejections and for a stall, to run once nothing else can. */
   check() {
-    if (this.#isChecking || !this.#needsCheck()) return;
+    if (this.#isChecking || (unhandled.size === 0 && !this.#isStuck())) return;
     this.#isChecking = true;
-    let ticks = 0;
-    const spin = () => {
-      if (!this.#needsCheck()) this.#isChecking = false;
-      else if (++ticks < SPIN_TICKS) enqueue(spin);
-      else if (this.hasEnded) this.#finishCheck();
-      else this.#probe();
-    };
-    enqueue(spin);
+    onIdle(() => this.#checkNow());
   }
 
-  #needsCheck() {
-    return unhandled.size > 0 || ((this.#pending === 0 || this.#waitError !== undefined) && !this.hasEnded);
-  }
-
-  #probe() {
-    const probe = startWait(PROBE_NS);
-    const release = this.defer(() => probe.cancel?.());
-    this.wait(probe).then(() => {
-      release();
-      this.#finishCheck();
-    });
-  }
-
-  #finishCheck() {
+  #checkNow() {
     this.#isChecking = false;
+    if (idleWaiters > 0) return this.check();
     reportUnhandled();
-    if (this.hasEnded || this.#pending > 0) return;
-    this.#fail(STALLED);
+    if (!this.#isStuck()) return;
+    const fail = () => this.#isStuck() && this.#fail(this.#waitError ?? STALLED);
+    if (context.confirmStall === undefined) fail();
+    else this.defer(context.confirmStall(fail));
+  }
+
+  /** Whether the call fails unless microtasks finish it. */
+  #isStuck() {
+    return !this.hasEnded && !this.hasStalled && (this.#pending === 0 || this.#waitError !== undefined);
   }
 
   /** @param {string} message */
   #fail(message) {
     const error = new Error(message);
+    this.hasStalled = this.#isStallFatal;
     if (this.#isStallFatal) endBy(error, this);
     this.#onStall?.(error);
   }

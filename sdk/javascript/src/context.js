@@ -9,16 +9,22 @@
  */
 
 /**
- * Code that resumes after `await` or `then` gets the frame that was current when it was suspended. `promises.js`
+ * Code that resumes after `await` or `then` gets the frame that was current when it was suspended. The engine
  * restores it in a component, and `testing/guest.js` in tests. Replace a frame instead of modifying it.
  *
  * `isHousekeeping` is true while timeouts that have outlived their call run. `housekeeping.js` sets `runOverdue`, so
- * that it is bundled only with `setTimeout`. `resumptions` counts the continuations that have run. Tests set `whenIdle`,
- * because Node.js does not count them, and `callerPlace`, because its stacks show the SDK.
+ * that it is bundled only with `setTimeout`. Tests set `confirmStall`, because in Node.js more than the host can continue a
+ * call, and `callerPlace`, because its stacks show the SDK.
  *
- * @type {{ current: Frame, isHousekeeping: boolean, resumptions: number, runOverdue?: () => boolean, whenIdle?: () => Promise<void>, callerPlace?: () => string | undefined }}
+ * @type {{
+ *   current: Frame,
+ *   isHousekeeping: boolean,
+ *   runOverdue?: () => boolean,
+ *   confirmStall?: (fail: () => void) => () => void,
+ *   callerPlace?: () => string | undefined,
+ * }}
  */
-export const context = { current: {}, isHousekeeping: false, resumptions: 0 };
+export const context = { current: {}, isHousekeeping: false };
 
 /** Returns the call of the running code. The code of a call in a series has joined the latest call of that series. */
 export function owningCall() {

@@ -26,7 +26,9 @@ export function described(error) {
 function formatLink(link) {
   if (link instanceof Error) {
     const isOutOfMemory = link.name === "InternalError" && link.message === "out of memory";
-    return `${link}${isOutOfMemory ? `: ${MEMORY_ADVICE}` : ""}\n${link.stack}`.trimEnd();
+    // The stack starts with the name and message that the error had when it was created.
+    const frames = `\n${link.stack}`.match(/\n {4}at .*/g)?.filter((frame) => !`${link}`.includes(frame)) ?? [];
+    return `${link}${isOutOfMemory ? `: ${MEMORY_ADVICE}` : ""}${frames.join("")}`;
   }
   try {
     return typeof link === "object" ? JSON.stringify(link) : String(link);

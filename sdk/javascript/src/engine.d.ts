@@ -1,54 +1,59 @@
-// The parts of componentize-qjs and of WASI 0.3 that the SDK uses internally.
+// The module `#engine`, which the engine implements natively. In Node.js, `testing/engine.js` stands in for it.
 
-/// <reference types="node" />
+/** The result of an asynchronous import. Unless it has completed immediately, `cancel` ends it and settles it. */
+export type HostPromise<T> = Promise<T> & { cancel?(): void };
 
-/** The result of an asynchronous import. */
-type WitPromise<T> = Promise<T> & { cancel?(): void };
-
-interface WitErrorCode {
+export interface ErrorCode {
   tag: string;
   val?: unknown;
 }
 
-type WitResult = { tag: "ok"; val?: Partial<Disposable> | null } | { tag: "err"; val: WitErrorCode };
+export type Outcome = { tag: "ok"; val?: Partial<Disposable> | null } | { tag: "err"; val: ErrorCode };
 
-interface WitStreamReader {
-  next(): Promise<IteratorResult<Uint8Array>>;
-  return(): Promise<unknown>;
+/** The readable end of a stream or future. */
+export interface Reader<T> extends Disposable {
+  /** Resolves to null at the end of a stream, and if it is cancelled. */
+  read(): HostPromise<T | null>;
 }
 
-interface WitFutureReader {
-  read(): Promise<WitResult>;
-  cancelRead(): void;
-  drop(): void;
+/** The writable end of a stream or future. That of a future can be disposed of only after a write. */
+export interface Writer<T> extends Disposable {
+  /** Resolves to the number of bytes or values written, which is zero if the reader is gone. */
+  write(value: T): HostPromise<number>;
 }
 
-interface WitWriter<Value, Progress> {
-  write(value: Value): Promise<Progress>;
-  cancelWrite(): void;
-  drop(): void;
+/** Creates a stream or future of a type that an import uses, which is spelled as in WIT. */
+export function createChannel(type: "stream<u8>"): [Reader<Uint8Array>, Writer<Uint8Array>];
+export function createChannel(type: `future<${string}>`): [Reader<Outcome>, Writer<Outcome>];
+
+/** Encodes text as UTF-8. A lone surrogate becomes U+FFFD. */
+export function encode(text: string): Uint8Array<ArrayBuffer>;
+/** Returns undefined if the bytes are not valid UTF-8. */
+export function decode(bytes: Uint8Array): string | undefined;
+
+/** Runs a function when no microtask is left. The microtasks that it adds run before the next such function. */
+export function onIdle(callback: () => void): void;
+/** Whether a microtask is queued. */
+export function hasJobs(): boolean;
+
+export interface Hooks {
+  /** Each microtask sets `current` to the value that it had at the `await`, `then` or `queueMicrotask`. */
+  context?: { current: unknown };
+  /** A promise without a handler has been rejected. */
+  rejected?(promise: Promise<unknown>, reason: unknown): void;
+  /** Such a promise now has a handler. */
+  handled?(promise: Promise<unknown>): void;
+  /** A microtask has thrown. */
+  uncaught?(error: unknown): void;
+  /** The engine is about to trap, because an export has thrown or has returned an invalid value. */
+  fatal(error: unknown): void;
 }
 
-declare const wit: {
-  Stream: {
-    (type: number): { readable: WitStreamReader; writable: WitWriter<Uint8Array, number> };
-    U8: number;
-  };
-  Future: {
-    (type: number): { readable: WitFutureReader; writable: WitWriter<WitResult, boolean> };
-    RESULT_VOID_ERROR_CODE: number;
-    RESULT_OPTION_OTHER_ERROR_CODE: number;
-  };
-};
+export function setHooks(hooks: Hooks): void;
 
-declare module "wasi:clocks/monotonic-clock@0.3.0" {
-  export function waitFor(nanoseconds: bigint): WitPromise<void>;
-}
-
-declare module "wasi:http/types@0.3.0" {
-  export class Fields {
-    append(name: string, value: Uint8Array): void;
-    copyAll(): [string, Uint8Array][];
-    [Symbol.dispose]?(): void;
-  }
-}
+/** Returns the bytes that the build has passed to the module. */
+export function takeBuildInput(): Uint8Array<ArrayBuffer>;
+/** Passes text from top-level code to the build. */
+export function setBuildOutput(text: string): void;
+/** Fills an array with random bytes during the build, which has no host. */
+export function fillAtBuild(bytes: Uint8Array): Uint8Array;

@@ -16,7 +16,7 @@ export function exchange(call, { method, url, headers, content, signal }, errorO
   const fields = fieldsOf(headers);
   const upload = new OutgoingBody(call, content);
   const [request, sent] = http.Request.new(fields, ...upload.parts, null);
-  sent.drop();
+  sent[Symbol.dispose]();
   try {
     request.setMethod(METHODS.includes(method) ? { tag: method.toLowerCase() } : { tag: "other", val: method });
     request.setScheme({ tag: url.protocol.slice(0, -1).toUpperCase() });

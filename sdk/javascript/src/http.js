@@ -20,7 +20,11 @@ export { bucket, decode, encode, FetchError, HttpError, log, Request, Response }
  * anything else that it throws is logged and traps.
  */
 export function serve(answer) {
-  return handlerOf(async (head, content) => answer(new Request({ ...head, body: await readAll(content) })));
+  return handlerOf(({ method, origin, target, headers }, content) => {
+    const [scheme, authority] = origin.split("://");
+    const withBody = (body) => answer(new Request({ method, target, headers, body, scheme, authority }));
+    return content instanceof Uint8Array ? withBody(content) : readAll(content).then(withBody);
+  });
 }
 
 /** A setting of the deployment (`--config KEY=VALUE`); undefined where it is not set. */

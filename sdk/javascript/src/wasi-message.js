@@ -1,18 +1,18 @@
 // The headers and bodies of wasi:http 0.3, in both directions.
 
-/// <reference path="./engine.d.ts" />
-/* global wit */
+/// <reference path="./wasi.d.ts" />
 
 import { Fields } from "wasi:http/types@0.3.0";
 
-import { decode, encode } from "./utf8.js";
+import { createChannel, decode, encode } from "#engine";
 
+/** @import { ErrorCode, HostPromise, Outcome, Reader, Writer } from "#engine" */
 /** @typedef {import("./call.js").Call} Call */
 
 /** Maximum bytes per write. The engine copies them, so this bounds the extra memory for a large body. */
 const WRITE_BYTES_MAX = 1024 * 1024;
 
-/** @type {WitResult} */
+/** @type {Outcome} */
 const INCOMPLETE = { tag: "err", val: { tag: "internal-error", val: "the body was not completed" } };
 
 /**
@@ -35,7 +35,7 @@ export function fieldsOf(headers) {
     try {
       fields.append(name, encode(String(value)));
     } catch (cause) {
-      const tag = /** @type {{ payload?: WitErrorCode }} */ (cause)?.payload?.tag;
+      const tag = /** @type {{ payload?: ErrorCode }} */ (cause)?.payload?.tag;
       throw tag === undefined ? cause : new TypeError(`the header ${name} was rejected: ${tag}`, { cause });
     }
   }
@@ -50,10 +50,10 @@ export class IncomingBody {
   #errorOf;
   #release;
   #remaining;
-  /** @type {[WitStreamReader, WitFutureReader] | undefined} */
+  /** @type {[Reader<Uint8Array>, Reader<Outcome>] | undefined} */
   #parts;
-  /** @type {Promise<WitResult> | undefined} */
-  #trailers;
+  /** @type {HostPromise<unknown> | undefined} The last read of either part. */
+  #reading;
   #isClosed = false;
   /** @type {{ reason: unknown } | undefined} */
   #failure;
@@ -61,8 +61,8 @@ export class IncomingBody {
   /**
    * @param {Call} call
    * @param {Partial<Disposable>} message
-   * @param {(outcome: WitFutureReader) => [WitStreamReader, WitFutureReader]} consume Calls `consumeBody` on the message.
-   * @param {(code: WitErrorCode) => Error} errorOf Creates the error for a body that breaks off.
+   * @param {(outcome: Reader<Outcome>) => [Reader<Uint8Array>, Reader<Outcome>]} consume Calls `consumeBody` on the message.
+   * @param {(code: ErrorCode) => Error} errorOf Creates the error for a body that breaks off.
    * @param {number} [length] The length at which the body is known to be complete, which saves reading the trailers.
    */
   constructor(call, message, consume, errorOf, length = NaN) {
@@ -76,41 +76,36 @@ export class IncomingBody {
 
   /** @returns {Promise<Uint8Array | null>} */
   async read() {
-    while (!this.#isClosed) {
+    if (!this.#isClosed) {
       const [stream, trailers] = (this.#parts ??= this.#open());
-      const { done, value } = await this.#call.wait(stream.next());
-      if (this.#isClosed) break;
-      if (!done && value.length > 0) {
-        this.#remaining -= value.length;
-        // The engine's chunk keeps its whole read buffer of 64 KiB alive.
-        return value.slice();
+      const chunk = await this.#call.wait((this.#reading = stream.read()));
+      if (chunk !== null && !this.#isClosed) {
+        this.#remaining -= chunk.length;
+        return chunk;
       }
-      if (done && this.#remaining === 0) this.cancel();
-      else if (done) await this.#readTrailers(trailers);
+      if (this.#remaining !== 0 && !this.#isClosed) await this.#readTrailers(trailers);
+      this.cancel();
     }
     if (this.#failure) throw this.#failure.reason;
     return null;
   }
 
   #open() {
-    const { readable, writable } = wit.Future(wit.Future.RESULT_VOID_ERROR_CODE);
-    const parts = this.#consume(readable);
-    this.#call.wait(writable.write({ tag: "ok" }).then(() => writable.drop()));
+    const [reader, writer] = createChannel("future<result<_, error-code>>");
+    const parts = this.#consume(reader);
+    this.#call.wait(writeOnce(writer, { tag: "ok" }));
     return parts;
   }
 
   /**
    * A body that breaks off just ends. The trailers have the reason.
    *
-   * @param {WitFutureReader} trailers
+   * @param {Reader<Outcome>} trailers
    */
   async #readTrailers(trailers) {
-    this.#trailers = trailers.read().catch(() => INCOMPLETE);
-    const end = await this.#call.wait(this.#trailers);
-    this.#trailers = undefined;
-    if (end.tag === "err") return this.abort(this.#errorOf(end.val));
-    end.val?.[Symbol.dispose]?.();
-    this.cancel();
+    const end = (await this.#call.wait((this.#reading = trailers.read()))) ?? INCOMPLETE;
+    if (end.tag === "err") this.abort(this.#errorOf(end.val));
+    else end.val?.[Symbol.dispose]?.();
   }
 
   /** @param {unknown} reason The error for pending and later reads. */
@@ -124,9 +119,8 @@ export class IncomingBody {
     this.#isClosed = true;
     this.#release();
     if (this.#parts === undefined) return this.#message[Symbol.dispose]?.();
-    const [stream, trailers] = this.#parts;
-    if (this.#trailers) tryToCancel(() => trailers.cancelRead());
-    this.#call.wait((this.#trailers ?? stream.return()).then(() => trailers.drop()));
+    this.#reading?.cancel?.();
+    for (const part of this.#parts) part[Symbol.dispose]();
   }
 }
 
@@ -135,8 +129,8 @@ export class OutgoingBody {
   #call;
   #content;
   #stream;
-  #trailers = wit.Future(wit.Future.RESULT_OPTION_OTHER_ERROR_CODE);
-  /** @type {Promise<number> | undefined} */
+  #trailers = createChannel("future<result<option<fields>, error-code>>");
+  /** @type {HostPromise<number> | undefined} */
   #writing;
   #isFinished = false;
 
@@ -147,12 +141,12 @@ export class OutgoingBody {
   constructor(call, content) {
     this.#call = call;
     this.#content = content;
-    this.#stream = content instanceof Uint8Array && content.length === 0 ? undefined : wit.Stream(wit.Stream.U8);
+    this.#stream = content instanceof Uint8Array && content.length === 0 ? undefined : createChannel("stream<u8>");
   }
 
   /** The arguments `contents` and `trailers` of a new message. */
   get parts() {
-    return [this.#stream?.readable ?? null, this.#trailers.readable];
+    return [this.#stream?.[0] ?? null, this.#trailers[0]];
   }
 
   /**
@@ -189,14 +183,8 @@ export class OutgoingBody {
   async #writeChunk(chunk) {
     for (let offset = 0; this.#stream && offset < chunk.length; ) {
       if (this.#isFinished) return false;
-      try {
-        this.#writing = this.#stream.writable.write(chunk.subarray(offset, offset + WRITE_BYTES_MAX));
-      } catch {
-        // The engine closes the stream as soon as the host has dropped its end.
-        return false;
-      }
+      this.#writing = this.#stream[1].write(chunk.subarray(offset, offset + WRITE_BYTES_MAX));
       const written = await this.#call.wait(this.#writing);
-      this.#writing = undefined;
       if (written === 0) return false;
       offset += written;
     }
@@ -207,25 +195,15 @@ export class OutgoingBody {
     this.#finish(INCOMPLETE);
   }
 
-  /** @param {WitResult} result */
+  /** @param {Outcome} result */
   #finish(result) {
     if (this.#isFinished) return;
     this.#isFinished = true;
-    const { writable } = this.#trailers;
-    const close = () => {
-      this.#stream?.writable.drop();
-      return writable.write(result).then(() => writable.drop());
-    };
-    if (this.#writing) tryToCancel(() => this.#stream?.writable.cancelWrite());
-    this.#call.wait(this.#writing?.then(close) ?? close());
+    this.#writing?.cancel?.();
+    this.#stream?.[1][Symbol.dispose]();
+    this.#call.wait(writeOnce(this.#trailers[1], result));
   }
 }
 
-/** @param {() => void} cancel */
-function tryToCancel(cancel) {
-  try {
-    cancel();
-  } catch {
-    // The operation has completed, and its promise has yet to report that.
-  }
-}
+/** @type {(future: Writer<Outcome>, value: Outcome) => Promise<void>} */
+const writeOnce = (future, value) => future.write(value).then(() => future[Symbol.dispose]());

@@ -1,4 +1,6 @@
-// The streams and futures of the component model in memory, as the global `wit` of componentize-qjs presents them.
+// The streams and futures of the component model in memory, as `createChannel` of the engine presents them.
+
+/// <reference lib="esnext.disposable" />
 
 /**
  * An unbounded queue. Writes complete at once.
@@ -12,13 +14,12 @@ class Channel {
   #isReaderDropped = false;
   #wake = () => {};
 
-  /** @returns {Promise<IteratorResult<T>>} */
+  /** @returns {Promise<T | null>} */
   async #next() {
     while (this.#values.length === 0 && !this.#isWriterDropped && !this.#isReaderDropped) {
       await new Promise((resolve) => (this.#wake = () => resolve(undefined)));
     }
-    const value = this.#isReaderDropped ? undefined : this.#values.shift();
-    return value === undefined ? { done: true, value } : { done: false, value };
+    return this.#isReaderDropped ? null : (this.#values.shift() ?? null);
   }
 
   #dropReader() {
@@ -26,19 +27,9 @@ class Channel {
     this.#wake();
   }
 
-  readable = {
-    next: () => this.#next(),
-    return: async () => this.#dropReader(),
-    read: async () => {
-      const { done, value } = await this.#next();
-      if (done) throw new Error("the read was cancelled");
-      return value;
-    },
-    cancelRead: () => this.#dropReader(),
-    drop: () => this.#dropReader(),
-  };
+  reader = { read: () => this.#next(), [Symbol.dispose]: () => this.#dropReader() };
 
-  writable = {
+  writer = {
     /** @param {T} value */
     write: async (value) => {
       if (this.#isReaderDropped) return 0;
@@ -46,17 +37,17 @@ class Channel {
       this.#wake();
       return value instanceof Uint8Array ? value.length : 1;
     },
-    cancelWrite() {},
-    drop: () => {
+    [Symbol.dispose]: () => {
       this.#isWriterDropped = true;
       this.#wake();
     },
   };
 }
 
-const channel = () => new Channel();
-
-Object.assign(globalThis, { wit: { Stream: channel, Future: channel } });
+export function createChannel() {
+  const { reader, writer } = new Channel();
+  return [reader, writer];
+}
 
 /**
  * Returns the result of `consumeBody` for a body that arrives in chunks.
@@ -65,12 +56,12 @@ Object.assign(globalThis, { wit: { Stream: channel, Future: channel } });
  * @param {string} [error] The error code with which the body breaks off after them.
  */
 export function bodyOf(chunks, error) {
-  const [stream, trailers] = [channel(), channel()];
+  const [stream, trailers] = [new Channel(), new Channel()];
   async function write() {
-    for await (const chunk of chunks) await stream.writable.write(chunk);
-    stream.writable.drop();
-    await trailers.writable.write(error ? { tag: "err", val: { tag: error } } : { tag: "ok", val: null });
+    for await (const chunk of chunks) await stream.writer.write(chunk);
+    stream.writer[Symbol.dispose]();
+    await trailers.writer.write(error ? { tag: "err", val: { tag: error } } : { tag: "ok", val: null });
   }
   write();
-  return [stream.readable, trailers.readable];
+  return [stream.reader, trailers.reader];
 }

@@ -1,13 +1,9 @@
 // The clock of one call under test. It jumps to the next timeout whenever the handler has nothing else to do.
 
-import { clearTimeout, setImmediate, setTimeout } from "node:timers";
-
-import { PROBE_NS } from "../src/call.js";
+import { setImmediate } from "node:timers";
 
 /** The longest `timeout` that a workload can have, in milliseconds. It stops a call that sets timeouts forever. */
 const ELAPSED_MAX = 15 * 60_000;
-/** Real milliseconds before an idle call counts as stalled. Unlike on a node, `import()` takes real time here. */
-const STALL_MS = 2000;
 
 export class Clock {
   /** Milliseconds since the start of the call. */
@@ -36,13 +32,10 @@ export class Clock {
     /** @type {Promise<void>} */
     const promise = new Promise((complete, reject) => {
       const wait = { due: this.elapsed + Number(nanoseconds) / 1e6, complete };
-      const probe = nanoseconds === PROBE_NS ? setTimeout(complete, STALL_MS) : undefined;
       cancel = () => {
-        clearTimeout(probe);
         this.#waits.delete(wait);
         reject(new Error("async import cancelled"));
       };
-      if (probe) return;
       this.#waits.add(wait);
       setImmediate(() => this.#advance());
     });

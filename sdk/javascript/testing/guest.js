@@ -1,6 +1,6 @@
 // While a handler under test runs, this process has no more than a guest has.
 
-import { nextTick } from "node:process";
+import { clearTimeout, setTimeout } from "node:timers";
 import { pathToFileURL } from "node:url";
 import { promiseHooks } from "node:v8";
 
@@ -43,7 +43,7 @@ function whileInCall(name, value) {
 // Node.js defines some globals when they are first read, which must not happen during a call.
 for (const name of Object.keys(GUEST)) void globalThis[name];
 
-// The equivalent of `src/promises.js` in a component.
+// In a component, the engine's job loop does this.
 const [frames, suspended] = [new WeakMap(), []];
 const outside = context.current;
 promiseHooks.createHook({
@@ -55,8 +55,12 @@ promiseHooks.createHook({
   after: () => void (context.current = suspended.pop() ?? outside),
 });
 
-// A tick that a microtask schedules runs once no microtask is left.
-context.whenIdle = () => Promise.resolve().then(() => new Promise((resolve) => nextTick(resolve)));
+/** Real milliseconds before an idle call counts as stalled. Unlike on a node, `import()` takes real time here. */
+const STALL_MS = 2000;
+context.confirmStall = (fail) => {
+  const timer = setTimeout(fail, STALL_MS);
+  return () => clearTimeout(timer);
+};
 
 /** The prefixes of the stack frames that a component hides. */
 const HIDDEN_FRAMES = ["node:", new URL("../src/", import.meta.url).href, new URL("./", import.meta.url).href];
@@ -65,26 +69,12 @@ context.callerPlace = () => {
   return places.find((place) => !HIDDEN_FRAMES.some((prefix) => place.startsWith(prefix)));
 };
 
-// As in `src/promises.js`. It is not undone after a call, because workflows wrap this function in turn.
+// As in `src/entry/hooks.js`. It is not undone after a call, because workflows wrap this function in turn.
 const { race } = Promise;
 Promise.race = function (values) {
   context.current.call?.noteWait();
   return race.call(this, values);
 };
-
-const enqueue = queueMicrotask;
-function queueInContext(callback) {
-  if (typeof callback !== "function") throw new TypeError("queueMicrotask expects a function");
-  const frame = context.current;
-  enqueue(() => {
-    context.current = frame;
-    try {
-      callback();
-    } finally {
-      context.current = outside;
-    }
-  });
-}
 
 /** A method of dates without the name of the zone behind its text, which QuickJS leaves out. */
 function withoutZone(name) {

@@ -29,7 +29,7 @@ const NAMES = {
   "wasi:random/random@0.3.0": ["random", ["getRandomBytes"]],
 };
 const CURRENT = new URL("./current.js", import.meta.url).href;
-const WELL_FORMED = new URL("../src/well-formed.js", import.meta.url).href;
+const WELL_FORMED = new URL("./well-formed.js", import.meta.url).href;
 /** A module that exports all of the SDK's globals. */
 const ALL_GLOBALS = "shardloom-test:globals";
 /** Classes, not functions that ask the world: they are what they are. */

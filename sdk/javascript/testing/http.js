@@ -7,7 +7,7 @@ import { bodyOf } from "./channels.js";
 const NAME = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
 
 /** The future that reports how sending went. */
-const SENT = { drop() {} };
+const SENT = { [Symbol.dispose]() {} };
 
 export class Fields {
   constructor() {
@@ -129,8 +129,8 @@ export function incoming(asked) {
 /** A response, or the headers and the body of a request, as the host takes them. */
 export async function outgoing({ status, headers, contents, trailers }) {
   const parts = [];
-  for (let part; contents !== null && !(part = await contents.next()).done; ) parts.push(part.value);
-  if ((await trailers.read()).tag === "err") throw new Error("the body is incomplete: see world.logged for the reason");
+  for (let part; contents !== null && (part = await contents.read()) !== null; ) parts.push(part);
+  if ((await trailers.read())?.tag !== "ok") throw new Error("the body is incomplete: see world.logged for the reason");
   const text = headers.copyAll().map(([name, value]) => [name, Buffer.from(value).toString()]);
   return { status, headers: text, body: Uint8Array.from(Buffer.concat(parts)) };
 }

@@ -3,7 +3,7 @@
 import { checkSignal, encodeArguments, parseOptional } from "../src/class/encoding.js";
 import { headerPairs } from "../src/header-pairs.js";
 import { encode } from "../src/utf8.js";
-import { wellFormed } from "../src/well-formed.js";
+import { wellFormed } from "./well-formed.js";
 import { definitionOf } from "./class-host.js";
 import { ask, rows, text } from "./pipe.js";
 import { TestSocket } from "./socket.js";

@@ -14,7 +14,7 @@ import { headerPairs } from "../src/header-pairs.js";
 import { RequestQueue } from "../src/request-queue.js";
 import { ROLLBACK_HEADER } from "../src/http-error.js";
 import { decode, encode } from "../src/utf8.js";
-import { wellFormed, wrapHandler, wrapResource } from "../src/well-formed.js";
+import { wellFormed, wrapHandler, wrapResource } from "./well-formed.js";
 import { Bucket, CLOSED } from "./buckets.js";
 import { ClassHost, QUERY_HEADER } from "./class-host.js";
 import { Clock } from "./clock.js";

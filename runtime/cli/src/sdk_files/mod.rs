@@ -17,10 +17,10 @@ pub use self::sets::FileSet;
 const CHECKOUT_VARIABLE: &str = "SHARDLOOM_SDK_CHECKOUT";
 
 /// Files, by their paths in the project.
-pub(crate) type Files = BTreeMap<String, String>;
+pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
 /// A file's set, its path within that set, and its contents.
-pub type SdkFile = (FileSet, &'static str, &'static str);
+pub type SdkFile = (FileSet, &'static str, &'static [u8]);
 
 static FILES: OnceLock<&[SdkFile]> = OnceLock::new();
 
@@ -35,11 +35,11 @@ pub fn provide(embedded: &'static [SdkFile]) -> anyhow::Result<()> {
 }
 
 /// Returns the path and the contents of each file in a set.
-pub(crate) fn contents(set: FileSet) -> impl Iterator<Item = (&'static str, &'static str)> {
+pub(crate) fn contents(set: FileSet) -> impl Iterator<Item = (&'static str, &'static [u8])> {
     #[cfg(test)]
     FILES.get_or_init(|| read(&Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")).unwrap());
     let files = FILES.get().expect("the binary provides the files before it runs a command");
-    files.iter().filter(move |file| file.0 == set).map(|&(_, path, text)| (path, text))
+    files.iter().filter(move |file| file.0 == set).map(|&(_, path, bytes)| (path, bytes))
 }
 
 fn read(checkout: &Path) -> anyhow::Result<&'static [SdkFile]> {
@@ -48,8 +48,8 @@ fn read(checkout: &Path) -> anyhow::Result<&'static [SdkFile]> {
         let directory = checkout.join(set.directory());
         for path in set.list(checkout).with_context(|| directory.display().to_string())? {
             let file = directory.join(&path);
-            let text = fs::read_to_string(&file).with_context(|| file.display().to_string())?;
-            files.push((set, path.leak(), text.leak()));
+            let bytes = fs::read(&file).with_context(|| file.display().to_string())?;
+            files.push((set, path.leak(), bytes.leak()));
         }
     }
     Ok(files.leak())

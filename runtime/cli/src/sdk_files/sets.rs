@@ -66,7 +66,7 @@ impl FileSet {
             FileSet::Wit => name != "README.md",
             FileSet::Rust => ["Cargo.toml", "README.md", "macros", "src", "tests"].contains(&name),
             FileSet::Javascript => {
-                ["README.md", "package.json", "bin", "src", "testing", "wit"].contains(&name)
+                ["README.md", "package.json", "bin", "engine", "src", "testing", "wit"].contains(&name)
             }
             FileSet::JavascriptClient => name != "test",
             FileSet::Python => {

@@ -1,7 +1,8 @@
 // The base class of objects. `types.d.ts` documents its members.
 
+import { setBuildOutput } from "#engine";
+
 import { context } from "../context.js";
-import { leaveDescription } from "../entry/description.js";
 import { HANDLER } from "../entry/exported.js";
 import { senderOf } from "../sender.js";
 import { define } from "./definition.js";
@@ -21,7 +22,8 @@ export class Durable {
 
   static [HANDLER]() {
     const definition = define(this);
-    leaveDescription(definition);
+    const { name, settings, helpers, methods } = definition;
+    setBuildOutput(JSON.stringify({ name, settings, helpers, methods: [...methods.keys()] }));
     return withFailureCodes(handlerFor(definition));
   }
 

@@ -4,7 +4,7 @@
 // `{"$": TYPE, "v": CONTENT}`. An object that occurs again is a `Reference` to its position in a pre-order traversal.
 
 /// <reference lib="esnext.typedarrays" />
-/// <reference path="../engine.d.ts" />
+/// <reference path="../wasi.d.ts" />
 
 import { NESTING_MAX, tooDeep } from "../nesting.js";
 

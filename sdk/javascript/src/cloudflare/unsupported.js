@@ -11,9 +11,7 @@ import { log } from "../log.js";
 export function unsupported(feature, advice) {
   const message = `Shardloom does not support ${feature}${advice ? `: ${advice}` : ""}`;
   log.warn?.(message);
-  const error = new Error(message);
-  // Programs report only the stack, which in V8 starts with the message.
-  return Object.defineProperty(error, "stack", { value: `${error}\n${error.stack}`, configurable: true, writable: true });
+  return new Error(message);
 }
 
 /**

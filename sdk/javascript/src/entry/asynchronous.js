@@ -4,6 +4,8 @@ import { beginCall, runHousekeeping } from "../call.js";
 import { fail } from "../fail.js";
 import { log } from "../log.js";
 
+/** @import { Call } from "../call.js" */
+
 /** The node reports this failure as a trap. `docs/design/classes.md` defines the code. */
 const EXCEPTION = { tag: "failed", val: "[shardloom:exception] " };
 
@@ -18,30 +20,45 @@ function warnOfCancelledTimeout(delay) {
   );
 }
 
+/**
+ * Returns a call's reply once its unawaited work is complete.
+ *
+ * @param {Call} call
+ * @param {unknown} reply
+ * @returns {unknown}
+ */
+function succeed(call, reply) {
+  const work = call.finish();
+  if (work !== undefined) return call.until(work).catch(fail).then(() => succeed(call, reply), (error) => abandon(call, error));
+  if (call.hasFatalError) return abandon(call, undefined);
+  // The node drops an instance that returns with an operation in flight.
+  const cancelled = call.end();
+  if (call.cancelledTimeout !== undefined && !hasWarned) warnOfCancelledTimeout(call.cancelledTimeout);
+  return cancelled === undefined ? reply : cancelled.then(() => reply);
+}
+
+/**
+ * @param {Call} call
+ * @param {unknown} error
+ */
+async function abandon(call, error) {
+  await call.end();
+  throw call.hasFatalError ? EXCEPTION : error;
+}
+
 /** @param {{ handle(request: unknown): unknown }} handler */
 export function asynchronous(handler) {
-  return {
-    /** @param {unknown} request */
-    async handle(request) {
-      const busy = runHousekeeping();
-      if (busy !== undefined) await busy;
-      const call = beginCall();
-      let hasSucceeded = false;
-      try {
-        const reply = handler.handle(request);
-        const result = reply instanceof Promise ? await call.until(reply) : reply;
-        if (call.isStrict) await call.until(call.finish()).catch(fail);
-        hasSucceeded = !call.hasFatalError;
-        if (hasSucceeded) return result;
-      } catch (error) {
-        if (!call.hasFatalError) throw error;
-      } finally {
-        // The node drops an instance that returns with an operation in flight.
-        const cancelled = call.end();
-        if (hasSucceeded && call.cancelledTimeout !== undefined && !hasWarned) warnOfCancelledTimeout(call.cancelledTimeout);
-        if (cancelled !== undefined) await cancelled;
-      }
-      throw EXCEPTION;
-    },
-  };
+  /** @param {unknown} request */
+  function run(request) {
+    const call = beginCall();
+    let reply;
+    try {
+      reply = handler.handle(request);
+    } catch (error) {
+      return abandon(call, error);
+    }
+    if (!(reply instanceof Promise)) return succeed(call, reply);
+    return call.until(reply).then((value) => succeed(call, value), (error) => abandon(call, error));
+  }
+  return { handle: (/** @type {unknown} */ request) => runHousekeeping()?.then(() => run(request)) ?? run(request) };
 }

@@ -7,7 +7,7 @@ import { endBy } from "../mistake.js";
 import { setStarting } from "../starting.js";
 import { handlerOf } from "./exported.js";
 
-/** @type {{ handle(request: unknown): unknown } | undefined} */
+/** @type {Record<"handle" | "handleBuffered", (request: unknown) => unknown> | undefined} */
 let loaded;
 
 async function load() {
@@ -23,7 +23,7 @@ async function load() {
   }
 }
 
-export const handler = {
-  /** @param {unknown} request */
-  handle: (request) => (loaded === undefined ? load().then((first) => first.handle(request)) : loaded.handle(request)),
-};
+/** @type {(method: "handle" | "handleBuffered") => (request: unknown) => unknown} */
+const afterLoading = (method) => (request) => (loaded === undefined ? load().then((first) => first[method](request)) : loaded[method](request));
+
+export const handler = { handle: afterLoading("handle"), handleBuffered: afterLoading("handleBuffered") };

@@ -1,4 +1,4 @@
-// Makes the clock and random numbers throw. Otherwise, reading the clock would trap without a message, and
+// Makes the clock and random numbers throw. Otherwise, the clock would show 1970, and
 // `Math.random` would continue a sequence that was seeded by the build.
 
 /** @param {string} name */

@@ -1,6 +1,5 @@
 // Adapts a project's `weigh` to the `shard-weigher-v2` world.
 
-import { wellFormed } from "../well-formed.js";
 import { requireDeterminism } from "./determinism.js";
 
 /** @import { Config, ShardReport } from "../weigher.js" */
@@ -24,7 +23,7 @@ export function adapt(weigh) {
       return Array.from(weights, rounded);
     } catch (error) {
       // A thrown string becomes the error case of the result.
-      throw wellFormed(error instanceof Error && error.name === "Error" ? error.message : String(error));
+      throw error instanceof Error && error.name === "Error" ? error.message : String(error);
     }
   };
 }

@@ -1,8 +1,9 @@
 // The caller's side of `step.call`.
 
+/// <reference lib="es2024.string" />
+
 import { CALL_METHOD } from "../class/step-call.js";
 import { sendTo } from "../messages.js";
-import { wellFormed } from "../well-formed.js";
 import { stallStep } from "./attempt.js";
 import { causeOf, errorText } from "./errors.js";
 import * as journal from "./journal.js";
@@ -22,7 +23,7 @@ const ticketOf = (run, step) => `${run.id}:${step.index}:${step.attempts}`;
  * @param {NonNullable<import("./replay.js").StepDefinition["call"]>} call
  */
 export function sendCall(run, step, { workload, key, method, json }) {
-  Object.assign(step, { attempts: step.attempts + 1, target: { workload, key: wellFormed(key) } });
+  Object.assign(step, { attempts: step.attempts + 1, target: { workload, key: key.toWellFormed() } });
   try {
     sendTo(workload, key, CALL_METHOD, `[${JSON.stringify(ticketOf(run, step))},${JSON.stringify(method)},${json}]`);
   } catch (error) {

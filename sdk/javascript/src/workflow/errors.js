@@ -1,9 +1,10 @@
 // The errors of steps, and their form in the journal.
 
+/// <reference lib="es2024.string" />
+
 import { described } from "../described.js";
 import { Failure } from "../failure.js";
 import { log } from "../log.js";
-import { wellFormed } from "../well-formed.js";
 import { ERROR_CHARACTERS_MAX } from "./limits.js";
 
 /** A step has failed permanently. Only stored text goes into it, so it is the same in every replay. */
@@ -54,7 +55,7 @@ export function errorText(error) {
     text = "an object that cannot be serialized";
   }
   // The cut can split a surrogate pair, which other JSON parsers would reject.
-  return wellFormed(text.slice(0, ERROR_CHARACTERS_MAX));
+  return text.slice(0, ERROR_CHARACTERS_MAX).toWellFormed();
 }
 
 /**

@@ -1,8 +1,9 @@
 // Checks the arguments of steps, and applies the defaults.
 
+/// <reference lib="es2024.string" />
+
 import { millisecondsOf } from "../class/duration.js";
 import { Invalid } from "../failure.js";
-import { wellFormed } from "../well-formed.js";
 import { BACKOFF_MS_DEFAULT, MAX_BACKOFF_MS_DEFAULT, NAME_CHARACTERS_MAX, RETRIES_DEFAULT, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX } from "./limits.js";
 
 /** @typedef {{ retries: number, backoff: number, maxBackoff: number, timeout: number, hasOwnRetries?: boolean }} RetryPolicy */
@@ -17,7 +18,7 @@ export function checkedName(name, noun) {
   if (typeof name !== "string") throw new Invalid(`the first argument must be the ${noun}'s name, got ${typeof name}`);
   if (name === "" || name.length > NAME_CHARACTERS_MAX) throw new Invalid(`the name of a ${noun} must have 1 to ${NAME_CHARACTERS_MAX} characters, got ${name.length}`);
   // A name that was cut from other text can end in half of a surrogate pair.
-  return wellFormed(name);
+  return name.toWellFormed();
 }
 
 /**

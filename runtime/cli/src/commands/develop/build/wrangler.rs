@@ -82,18 +82,19 @@ fn write_sdk(generated: &Path) -> anyhow::Result<()> {
     let project = Project::new("wrangler-project", ProjectKind::Workload, Language::Javascript);
     let mut files = sdk::files(&project, false)?;
     let package = contents(FileSet::Templates).find(|(path, _)| *path == "javascript/package.json.in");
-    files.extend(package.map(|(_, text)| ("package.json".to_owned(), text.replace("{name}", &project.name))));
+    let package = package.map(|(_, bytes)| String::from_utf8_lossy(bytes).replace("{name}", &project.name));
+    files.extend(package.map(|text| ("package.json".to_owned(), text.into())));
     files.insert(".gitignore".into(), "*\n".into());
-    for (name, text) in files {
+    for (name, bytes) in files {
         let path = generated.join(name);
-        if fs::read_to_string(&path).is_ok_and(|current| current == text) {
+        if fs::read(&path).is_ok_and(|current| current == bytes) {
             continue;
         }
         let packages = generated.join("node_modules");
         if path.ends_with("package.json") && packages.exists() {
             fs::remove_dir_all(&packages).with_context(|| packages.display().to_string())?;
         }
-        write_file(&path, &text)?;
+        write_file(&path, &bytes)?;
     }
     Ok(())
 }

@@ -119,10 +119,10 @@ fn files(project: &Project, template: Option<Template>) -> anyhow::Result<Files>
         None => placement_files(project.kind, project.language, &project.name),
     };
     let sdk_files = sdk::files(project, template == Some(Template::Http))?;
-    files.insert(RECORD_FILE.into(), SdkRecord::of(&sdk_files).encode()?);
+    files.insert(RECORD_FILE.into(), SdkRecord::of(&sdk_files).encode()?.into());
     files.extend(sdk_files);
     let ignored = format!("*.wasm\n/target\n/dist\n/node_modules\n/.venv\n__pycache__\n{PROGRAM_FILE}\n");
-    files.insert(".gitignore".into(), ignored);
+    files.insert(".gitignore".into(), ignored.into());
     Ok(files)
 }
 
@@ -144,7 +144,7 @@ fn next_steps(project: &Project, template: Option<Template>, files: &Files) -> S
 }
 
 fn trial_steps(files: &Files) -> String {
-    let manifest = files.get(PROJECT_FILE).and_then(|text| toml::from_str::<Project>(text).ok());
+    let manifest = toml::from_str::<Project>(text_of(files, PROJECT_FILE)).ok();
     if manifest.is_some_and(|project| project.is_gateway()) {
         return "Then open the URL that it prints.\n".to_owned();
     }
@@ -165,14 +165,19 @@ fn trial_commands(files: &Files) -> impl Iterator<Item = &str> {
 
 /// Returns the lines of the README's code blocks, without prompts.
 fn readme_commands(files: &Files) -> impl Iterator<Item = &str> {
-    let readme = files.get(README).map_or("", String::as_str);
+    let readme = text_of(files, README);
     let lines = readme.split("```").skip(1).step_by(2).flat_map(str::lines);
     lines.map(|line| line.strip_prefix("$ ").unwrap_or(line))
 }
 
+/// Returns an empty text if the file does not exist.
+fn text_of<'a>(files: &'a Files, path: &str) -> &'a str {
+    files.get(path).and_then(|bytes| str::from_utf8(bytes).ok()).unwrap_or_default()
+}
+
 fn write(directory: &Path, project: &Project, files: &Files) -> anyhow::Result<()> {
-    for (path, text) in files {
-        write_file(&directory.join(path), text)?;
+    for (path, bytes) in files {
+        write_file(&directory.join(path), bytes)?;
     }
     if files.contains_key(PROJECT_FILE) {
         return Ok(());
@@ -182,20 +187,20 @@ fn write(directory: &Path, project: &Project, files: &Files) -> anyhow::Result<(
         ProjectKind::ShardFunction | ProjectKind::Weigher => "`shardloom build`",
     };
     let manifest = format!("# Project settings for {commands}.\n{}", toml::to_string(project)?);
-    write_file(&directory.join(PROJECT_FILE), &manifest)
+    write_file(&directory.join(PROJECT_FILE), manifest.as_bytes())
 }
 
 /// Writes the WIT files to `directory`.
 pub(crate) fn write_wit_files(directory: &Path) -> anyhow::Result<()> {
-    contents(FileSet::Wit).try_for_each(|(path, text)| write_file(&directory.join(path), text))
+    contents(FileSet::Wit).try_for_each(|(path, bytes)| write_file(&directory.join(path), bytes))
 }
 
-pub(super) fn write_file(path: &Path, text: &str) -> anyhow::Result<()> {
+pub(super) fn write_file(path: &Path, bytes: &[u8]) -> anyhow::Result<()> {
     let context = || path.display().to_string();
     if let Some(parent) = path.parent() {
         fs::create_dir_all(parent).with_context(context)?;
     }
-    fs::write(path, text).with_context(context)
+    fs::write(path, bytes).with_context(context)
 }
 
 #[cfg(test)]
@@ -232,9 +237,10 @@ mod tests {
                     Some(_) => assert!(trial_commands(&files).next().is_some(), "no command in {readme}"),
                     None => assert!(!readme.contains('{'), "{readme}"),
                 }
-                if let Some(manifest) = files.get("package.json") {
+                if files.contains_key("package.json") {
+                    let manifest = text_of(&files, "package.json");
                     assert!(manifest.contains("file:shardloom-client"), "{manifest}");
-                    assert!(!files["shardloom-client/package.json"].contains("devDependencies"));
+                    assert!(!text_of(&files, "shardloom-client/package.json").contains("devDependencies"));
                 }
             }
         }

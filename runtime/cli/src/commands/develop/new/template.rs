@@ -15,7 +15,7 @@ use crate::sdk_files::{FileSet, Files, contents};
 pub(super) const README: &str = "README.md";
 
 /// A file's path and its contents.
-type TemplateFile = (&'static str, &'static str);
+type TemplateFile = (&'static str, &'static [u8]);
 
 /// The starter application of a workload.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, ValueEnum)]
@@ -107,17 +107,18 @@ pub(super) fn placement_files(kind: ProjectKind, language: Language, name: &str)
 /// Returns the files of a directory in `sdk/templates`, with paths relative to it.
 fn files_in(directory: &str) -> impl Iterator<Item = TemplateFile> + use<> {
     let prefix = format!("{directory}/");
-    contents(FileSet::Templates).filter_map(move |(path, text)| Some((path.strip_prefix(&prefix)?, text)))
+    contents(FileSet::Templates).filter_map(move |(path, bytes)| Some((path.strip_prefix(&prefix)?, bytes)))
 }
 
 /// Substitutes the project name in the README and in files that end in `.in`, and moves Rust sources to
 /// `src`. A later file replaces an earlier one with the same path.
 fn instantiate(files: impl Iterator<Item = TemplateFile>, name: &str) -> Files {
-    let instantiate_file = |(path, text): TemplateFile| match path.strip_suffix(".in") {
-        Some(path) => (path.to_owned(), text.replace("{name}", name)),
-        None if path == README => (path.to_owned(), text.replace("{name}", name)),
-        None if path.ends_with(".rs") && !path.contains('/') => (format!("src/{path}"), text.to_owned()),
-        None => (path.to_owned(), text.to_owned()),
+    let with_name = |bytes| String::from_utf8_lossy(bytes).replace("{name}", name).into_bytes();
+    let instantiate_file = |(path, bytes): TemplateFile| match path.strip_suffix(".in") {
+        Some(path) => (path.to_owned(), with_name(bytes)),
+        None if path == README => (path.to_owned(), with_name(bytes)),
+        None if path.ends_with(".rs") && !path.contains('/') => (format!("src/{path}"), bytes.to_vec()),
+        None => (path.to_owned(), bytes.to_vec()),
     };
     files.map(instantiate_file).collect()
 }
@@ -165,6 +166,7 @@ mod tests {
         );
         assert_eq!(paths(Language::C), "Makefile README.md test/test.c weigher.c");
         let rust = placement_files(ProjectKind::Weigher, Language::Rust, "a");
-        assert!(rust[README].contains("`src/lib.rs`") && !rust["Cargo.toml"].contains("shardloom-guest"));
+        let text = |path: &str| String::from_utf8_lossy(&rust[path]);
+        assert!(text(README).contains("`src/lib.rs`") && !text("Cargo.toml").contains("shardloom-guest"));
     }
 }

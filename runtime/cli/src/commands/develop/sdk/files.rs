@@ -68,12 +68,12 @@ pub(crate) fn files(project: &Project, is_plain_wasi: bool) -> anyhow::Result<Fi
 
 /// Adds files verbatim. `prefix` is empty or ends with a slash.
 fn add(files: &mut Files, prefix: &str, set: FileSet) {
-    files.extend(contents(set).map(|(path, text)| (format!("{prefix}{path}"), text.to_owned())));
+    files.extend(contents(set).map(|(path, bytes)| (format!("{prefix}{path}"), bytes.to_vec())));
 }
 
 fn add_program_path(files: &mut Files, prefix: &str) {
     if let Ok(program) = std::env::current_exe() {
-        files.insert(format!("{prefix}{PROGRAM_FILE}"), format!("{}\n", program.display()));
+        files.insert(format!("{prefix}{PROGRAM_FILE}"), format!("{}\n", program.display()).into());
     }
 }
 
@@ -82,9 +82,9 @@ fn add_client(files: &mut Files) -> anyhow::Result<()> {
     add(files, CLIENT, FileSet::JavascriptClient);
     if let Some(manifest) = files.get_mut(&format!("{CLIENT}package.json")) {
         // Raw values keep the order of the conditions in `exports`, which is significant.
-        let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_str(manifest)?;
+        let mut fields: BTreeMap<String, Box<RawValue>> = serde_json::from_slice(manifest)?;
         fields.retain(|name, _| name != "devDependencies" && name != "scripts");
-        *manifest = serde_json::to_string_pretty(&fields)? + "\n";
+        *manifest = (serde_json::to_string_pretty(&fields)? + "\n").into();
     }
     Ok(())
 }

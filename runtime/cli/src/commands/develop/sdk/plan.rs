@@ -56,8 +56,8 @@ impl UpdatePlan {
         ensure!(!files.is_empty(), "{} has no copy of the {} SDK", directory.display(), project.language);
 
         let mut plan = UpdatePlan { record, ..UpdatePlan::default() };
-        for (path, text) in files.iter().filter(|(path, _)| !path.ends_with(PROGRAM_FILE)) {
-            let wanted = digest(path, text.as_bytes());
+        for (path, bytes) in files.iter().filter(|(path, _)| !path.ends_with(PROGRAM_FILE)) {
+            let wanted = digest(path, bytes);
             let list = match read_digest(directory, path)? {
                 None => &mut plan.added,
                 Some(found) if found == wanted => continue,
@@ -90,7 +90,7 @@ impl UpdatePlan {
         let backup = self.back_up(directory)?;
         let programs = self.files.keys().filter(|path| path.ends_with(PROGRAM_FILE));
         for path in [&self.added, &self.updated, &self.conflicts].into_iter().flatten().chain(programs) {
-            replace(&directory.join(path), self.files[path].as_bytes())?;
+            replace(&directory.join(path), &self.files[path])?;
         }
         for path in &self.removed {
             fs::remove_file(directory.join(path)).with_context(|| format!("cannot remove {path}"))?;
@@ -161,11 +161,12 @@ mod tests {
             let [added, updated, conflict, kept] = std::array::from_fn(|_| paths.next().unwrap());
             let (removed, own) = (format!("{kept}.old"), format!("{kept}.own"));
             old.remove(&added);
-            old.extend([&updated, &conflict, &removed].map(|path| (path.clone(), "old\n".to_owned())));
-            old.insert(RECORD_FILE.into(), SdkRecord::of(&old).encode().unwrap());
-            old.extend([&conflict, &kept, &own].map(|path| (path.clone(), "edit".to_owned())));
-            for (path, text) in &old {
-                replace(&directory.join(path), text.replace('\n', "\r\n").as_bytes()).unwrap();
+            old.extend([&updated, &conflict, &removed].map(|path| (path.clone(), "old\n".into())));
+            old.insert(RECORD_FILE.into(), SdkRecord::of(&old).encode().unwrap().into());
+            old.extend([&conflict, &kept, &own].map(|path| (path.clone(), "edit".into())));
+            for (path, bytes) in &old {
+                let windows = str::from_utf8(bytes).map(|text| text.replace('\n', "\r\n").into_bytes());
+                replace(&directory.join(path), windows.as_ref().unwrap_or(bytes)).unwrap();
             }
 
             let plan = UpdatePlan::new(directory, &project).unwrap();

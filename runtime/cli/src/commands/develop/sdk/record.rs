@@ -28,7 +28,7 @@ pub(crate) struct SdkRecord {
 impl SdkRecord {
     pub(crate) fn of(files: &Files) -> SdkRecord {
         let shared = files.iter().filter(|(path, _)| !path.ends_with(PROGRAM_FILE));
-        let files = shared.map(|(path, text)| (path.clone(), digest(path, text.as_bytes()))).collect();
+        let files = shared.map(|(path, bytes)| (path.clone(), digest(path, bytes))).collect();
         SdkRecord { version: env!("CARGO_PKG_VERSION").to_owned(), files }
     }
 

@@ -1,5 +1,4 @@
-// Replaces lone surrogates with U+FFFD in every value that goes to the host. componentize-qjs panics on them.
-// The build and the test kit both apply these wrappers to the component's imports and exports.
+// The engine replaces lone surrogates with U+FFFD in every string that goes to the host. These wrappers do so in tests.
 
 /// <reference lib="es2024.string" />
 
