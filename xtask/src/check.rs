@@ -6,7 +6,7 @@ use clap::Args;
 
 use crate::test::{SDK_MANIFESTS, SDK_TARGET};
 use crate::wasm_target::repository;
-use crate::{cargo_tool, lint, parallel, step};
+use crate::{cargo_tool, engine, lint, parallel, step};
 
 /// Check formatting, lints, documentation, dependencies and tidiness.
 #[derive(Args)]
@@ -49,6 +49,7 @@ fn lint_sources() -> Result<()> {
     let other_checks = || {
         lint::run()?;
         lint_rust_sdk()?;
+        engine::lint()?;
         // Advisories are excluded, because checking a commit must give the same result tomorrow.
         deny(&["bans", "licenses", "sources"])
     };

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use anyhow::{Context, Result};
 use clap::{Args, Parser, Subcommand};
 
-use crate::{check, conformance, demo, guests, simulate, sqlite, step, test, wasm_target};
+use crate::{check, conformance, demo, engine, guests, simulate, sqlite, step, test, wasm_target};
 
 /// Development tasks for Shardloom.
 #[derive(Parser)]
@@ -28,6 +28,7 @@ enum XtaskCommand {
     /// Run real nodes and the CLI under seeded faults, on a virtual clock.
     Simulator(ToolArguments),
     Sqlite(sqlite::Sqlite),
+    Engine(engine::Engine),
     #[command(flatten)]
     Tool(ToolCommand),
 }
@@ -69,6 +70,7 @@ impl Xtask {
             XtaskCommand::Conformance(conformance) => conformance.run(),
             XtaskCommand::Simulate(simulate) => simulate.run(),
             XtaskCommand::Sqlite(sqlite) => sqlite.run(),
+            XtaskCommand::Engine(engine) => engine.run(),
             XtaskCommand::Simulator(tool) => exec_simulator(tool.arguments),
             XtaskCommand::Tool(_) => exec_tools(),
         }

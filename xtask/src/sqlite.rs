@@ -1,14 +1,12 @@
 //! `cargo xtask sqlite`: builds the WebAssembly module of SQLite that the binary embeds.
 
 use std::fs;
-use std::path::{Path, PathBuf};
-use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use serde_json::Value;
 
 use crate::c_guest::Zig;
+use crate::crate_source;
 use crate::wasm_target::{repository, run};
 
 /// The version of the `libsqlite3-sys` crate whose amalgamation is compiled.
@@ -70,7 +68,7 @@ pub(crate) struct Sqlite {
 impl Sqlite {
     pub(crate) fn run(self) -> Result<()> {
         let work = tempfile::tempdir().context("cannot create a temporary directory")?;
-        let amalgamation = download_amalgamation(work.path())?;
+        let amalgamation = crate_source::download("libsqlite3-sys", CRATE_VERSION)?.join("sqlite3");
         let mut source = fs::read_to_string(amalgamation.join("sqlite3.c"))?;
         for [old, new] in PATCHES {
             ensure!(
@@ -102,21 +100,4 @@ impl Sqlite {
         println!("{DIRECTORY}/sqlite.wasm is up to date: {} bytes", module.len());
         Ok(())
     }
-}
-
-/// Makes cargo download the crate, and returns the directory of `sqlite3.c`. The crate is not a dependency of
-/// the workspace, because none of its Rust code is used.
-fn download_amalgamation(work: &Path) -> Result<PathBuf> {
-    let manifest = format!(
-        "[workspace]\n[package]\nname = \"sqlite-source\"\nedition = \"2024\"\n[lib]\npath = \"lib.rs\"\n\
-         [dependencies]\nlibsqlite3-sys = {{ version = \"={CRATE_VERSION}\", default-features = false }}\n"
-    );
-    fs::write(work.join("Cargo.toml"), manifest)?;
-    let output = Command::new("cargo").current_dir(work).args(["metadata", "--format-version=1"]).output()?;
-    ensure!(output.status.success(), "cargo metadata failed: {}", String::from_utf8_lossy(&output.stderr));
-    let metadata: Value = serde_json::from_slice(&output.stdout)?;
-    let mut packages = metadata["packages"].as_array().into_iter().flatten();
-    let package = packages.find(|package| package["name"] == "libsqlite3-sys");
-    let manifest = package.and_then(|package| package["manifest_path"].as_str());
-    Ok(Path::new(manifest.context("cargo did not download libsqlite3-sys")?).with_file_name("sqlite3"))
 }

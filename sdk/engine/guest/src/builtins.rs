@@ -26,7 +26,8 @@ const FUNCTIONS: [(&str, Function); 9] = [
 pub(crate) fn define() -> Result<()> {
     let mut exports = Vec::new();
     for (name, function) in FUNCTIONS {
-        exports.push((name.to_owned(), native::function(name, 1, move |_, arguments| function(&arguments[0]))?));
+        exports
+            .push((name.to_owned(), native::function(name, 1, move |_, arguments| function(&arguments[0]))?));
     }
     native::module("#engine", exports)?;
     // QuickJS's own function would read the wall clock.
@@ -35,5 +36,7 @@ pub(crate) fn define() -> Result<()> {
 }
 
 fn decode(bytes: &Value) -> Result {
-    bytes.with_bytes(|bytes| if str::from_utf8(bytes).is_ok() { Value::string(bytes) } else { Ok(Value::UNDEFINED) })?
+    bytes.with_bytes(|bytes| {
+        if str::from_utf8(bytes).is_ok() { Value::string(bytes) } else { Ok(Value::UNDEFINED) }
+    })?
 }

@@ -98,7 +98,8 @@ fn copy(
     finish: impl FnOnce(usize) -> Result + 'static,
 ) -> Result {
     tasks::expect_task()?;
-    let (Endpoint::Reader(index) | Endpoint::Writer(index) | Endpoint::Resource(index)) = loan.handle().endpoint;
+    let (Endpoint::Reader(index) | Endpoint::Writer(index) | Endpoint::Resource(index)) =
+        loan.handle().endpoint;
     let is_future = world().channels[index].payload.is_some();
     let number = loan.number();
     let status = host::builtin(end.copy, [number, address as u32, length as u32]);

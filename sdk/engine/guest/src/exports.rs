@@ -80,8 +80,9 @@ pub(crate) fn return_from_task(export: &Export, outcome: Result) {
 fn lift_arguments(export: &Export) -> Result<Vec<Value>> {
     let signature = &export.signature;
     let (slots, size) = (SLOTS.get(), world().types[signature.parameters].size);
-    let lift_all =
-        |memory: &[u8]| parameters_of(signature).iter().map(|field| lift(field.ty, &memory[field.offset..])).collect();
+    let lift_all = |memory: &[u8]| {
+        parameters_of(signature).iter().map(|field| lift(field.ty, &memory[field.offset..])).collect()
+    };
     if !signature.are_parameters_flat {
         // SAFETY: the host has allocated the parameters for this call.
         return lift_all(unsafe { Block::adopt(slots[0], size) }.bytes());

@@ -41,8 +41,10 @@ fn class(index: usize, resource: &'static Resource) -> Result {
     let prototype = handles::new_prototype(Endpoint::Resource(index))?;
     for import in &resource.methods {
         let length = parameters_of(&import.signature).len() - 1;
-        let body = move |this: &Value, arguments: &[Value]| call(import, &mut [this].into_iter().chain(arguments));
-        prototype.define(world.atoms[import.name], native::function(&world.names[import.name], length, body)?)?;
+        let body =
+            move |this: &Value, arguments: &[Value]| call(import, &mut [this].into_iter().chain(arguments));
+        prototype
+            .define(world.atoms[import.name], native::function(&world.names[import.name], length, body)?)?;
     }
     let length = resource.constructor.as_ref().map_or(0, |import| parameters_of(&import.signature).len());
     let class = native::class(&world.names[resource.name], length, &prototype, move |_, arguments| {
@@ -57,7 +59,9 @@ fn class(index: usize, resource: &'static Resource) -> Result {
 
 fn function(import: &'static Import) -> Result {
     let length = parameters_of(&import.signature).len();
-    native::function(&world().names[import.name], length, move |_, arguments| call(import, &mut arguments.iter()))
+    native::function(&world().names[import.name], length, move |_, arguments| {
+        call(import, &mut arguments.iter())
+    })
 }
 
 pub(crate) fn parameters_of(signature: &Signature) -> &'static [Field] {
@@ -69,7 +73,9 @@ fn call(import: &'static Import, arguments: &mut dyn Iterator<Item = &Value>) ->
     let (world, signature) = (world(), &import.signature);
     if host::IS_BUILDING.get() {
         let name = &world.names[import.name];
-        return Err(error(&format!("the host's function `{name}` works only during a call, not in top-level code")));
+        return Err(error(&format!(
+            "the host's function `{name}` works only during a call, not in top-level code"
+        )));
     }
     if import.is_async {
         tasks::expect_task()?;

@@ -15,7 +15,9 @@ pub(crate) fn lift(ty: TypeIndex, memory: &[u8]) -> Result {
     let world = world();
     let ty = &world.types[ty];
     // SAFETY: the host has allocated the list for this value, which is lifted once.
-    let list = |item_size: usize| unsafe { Block::adopt(read(memory, 4), read(&memory[4..], 4) as usize * item_size) };
+    let list = |item_size: usize| unsafe {
+        Block::adopt(read(memory, 4), read(&memory[4..], 4) as usize * item_size)
+    };
     match &ty.shape {
         Shape::Bool => Ok(Value::boolean(memory[0] != 0)),
         Shape::Integer { is_signed } if ty.size == 8 => Value::bigint(read(memory, 8), *is_signed),

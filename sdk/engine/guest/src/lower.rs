@@ -151,5 +151,7 @@ fn integer(ty: &Type, is_signed: bool, value: &Value) -> Result<u64> {
         None if bits == 64 => value.as_bigint(),
         _ => None,
     };
-    converted.ok_or_else(|| type_error(&format!("expected an integer of type {}{bits}", if is_signed { 's' } else { 'u' })))
+    converted.ok_or_else(|| {
+        type_error(&format!("expected an integer of type {}{bits}", if is_signed { 's' } else { 'u' }))
+    })
 }

@@ -20,7 +20,11 @@ thread_local! {
 }
 
 /// Creates a function. Its body is never freed, so only the build does this.
-pub(crate) fn function(name: &str, length: usize, body: impl Fn(&Value, &[Value]) -> Result + 'static) -> Result {
+pub(crate) fn function(
+    name: &str,
+    length: usize,
+    body: impl Fn(&Value, &[Value]) -> Result + 'static,
+) -> Result {
     create(qjs::JSCFunctionEnum_JS_CFUNC_generic_magic, name, length, Box::leak(Box::new(body)))
 }
 
@@ -93,7 +97,8 @@ pub(crate) fn module(name: &str, exports: ModuleExports) -> Result<()> {
 }
 
 unsafe extern "C" fn evaluate_module(context: *mut JSContext, module: *mut JSModuleDef) -> c_int {
-    let found = MODULES.with_borrow_mut(|modules| modules.extract_if(.., |(known, _)| *known == module).next());
+    let found =
+        MODULES.with_borrow_mut(|modules| modules.extract_if(.., |(known, _)| *known == module).next());
     for (name, value) in found.into_iter().flat_map(|(_, exports)| exports) {
         let name = CString::new(name).unwrap_or_default();
         // SAFETY: the module has declared this export, and takes over the value.

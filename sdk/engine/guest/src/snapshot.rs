@@ -150,9 +150,12 @@ extern "C" fn evaluate() -> bool {
         };
         evaluation.mark_as_handled();
         jobs::run();
-        evaluation.outcome().unwrap_or_else(|| Err(error("top-level code awaits a promise that nothing can settle")))?;
+        evaluation
+            .outcome()
+            .unwrap_or_else(|| Err(error("top-level code awaits a promise that nothing can settle")))?;
         // SAFETY: the value is a module.
-        let namespace = unsafe { qjs::JS_GetModuleNamespace(context(), qjs::JS_VALUE_GET_PTR(module.raw()).cast()) };
+        let namespace =
+            unsafe { qjs::JS_GetModuleNamespace(context(), qjs::JS_VALUE_GET_PTR(module.raw()).cast()) };
         exports::bind(&Value::checked(namespace)?)
     })
 }

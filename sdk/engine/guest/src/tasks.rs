@@ -92,7 +92,8 @@ pub(crate) fn start(export: &'static Export, run: impl FnOnce() -> Result) -> u3
 extern "C" fn resume(event: u32, waitable: u32, status: u32) -> u32 {
     let index = host::builtin(waiting().context_get, []) as usize;
     RUNNING.set(Some(index));
-    let is_final = |pending: &PendingOperation| !matches!(pending.operation, Operation::Subtask) || status >= RETURNED;
+    let is_final =
+        |pending: &PendingOperation| !matches!(pending.operation, Operation::Subtask) || status >= RETURNED;
     if OPERATION_EVENTS.contains(&event)
         && let Some(pending) = take_operation(waitable, is_final)
     {
@@ -127,7 +128,8 @@ fn proceed(index: usize) -> u32 {
 /// Returns a promise for the outcome of an operation, with the method `cancel`.
 pub(crate) fn wait(waitable: u32, operation: Operation, finish: Finish) -> Result {
     // The host may already use the operation's memory, so there is no way back.
-    let (promise, resolve_and_reject) = cancellable_promise(waitable).unwrap_or_else(|thrown| jobs::abort(thrown));
+    let (promise, resolve_and_reject) =
+        cancellable_promise(waitable).unwrap_or_else(|thrown| jobs::abort(thrown));
     let task = expect_task()?;
     let set = with_task(task, |task| {
         task.operation_count += 1;
@@ -160,7 +162,8 @@ unsafe extern "C" fn cancel(
     // SAFETY: the function was created with one value.
     let waitable = unsafe { Value::borrowed(&*data) }.as_number().unwrap_or_default() as u32;
     // The host reuses numbers, and another task would never notice that its last operation is gone.
-    let is_own = |pending: &PendingOperation| pending.promise.raw() == this && Some(pending.task) == RUNNING.get();
+    let is_own =
+        |pending: &PendingOperation| pending.promise.raw() == this && Some(pending.task) == RUNNING.get();
     if let Some(pending) = take_operation(waitable, is_own) {
         host::builtin(waiting().join, [waitable, 0]);
         let function = match pending.operation {
@@ -172,7 +175,10 @@ unsafe extern "C" fn cancel(
     native::into_raw(Ok(Value::UNDEFINED))
 }
 
-fn take_operation(waitable: u32, applies: impl FnOnce(&PendingOperation) -> bool) -> Option<PendingOperation> {
+fn take_operation(
+    waitable: u32,
+    applies: impl FnOnce(&PendingOperation) -> bool,
+) -> Option<PendingOperation> {
     OPERATIONS.with_borrow_mut(|operations| {
         applies(operations.get(&waitable)?).then(|| operations.remove(&waitable)).flatten()
     })

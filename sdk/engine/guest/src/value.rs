@@ -102,7 +102,9 @@ impl Value {
     }
 
     pub(crate) fn string(utf8: &[u8]) -> Result {
-        Value::checked(unsafe { qjs::JS_NewStringLen(context(), utf8.as_ptr().cast(), utf8.len() as qjs::size_t) })
+        Value::checked(unsafe {
+            qjs::JS_NewStringLen(context(), utf8.as_ptr().cast(), utf8.len() as qjs::size_t)
+        })
     }
 
     pub(crate) fn of_atom(atom: JSAtom) -> Result {
@@ -110,7 +112,9 @@ impl Value {
     }
 
     pub(crate) fn bytes(bytes: &[u8]) -> Result {
-        Value::checked(unsafe { qjs::JS_NewUint8ArrayCopy(context(), bytes.as_ptr(), bytes.len() as qjs::size_t) })
+        Value::checked(unsafe {
+            qjs::JS_NewUint8ArrayCopy(context(), bytes.as_ptr(), bytes.len() as qjs::size_t)
+        })
     }
 
     /// Creates a `Uint8Array` without copying the block.
@@ -153,7 +157,8 @@ impl Value {
     /// Returns a promise, and the functions that resolve and reject it.
     pub(crate) fn promise() -> Result<(Value, [Value; 2])> {
         let mut functions = [qjs::JS_UNDEFINED; 2];
-        let promise = Value::checked(unsafe { qjs::JS_NewPromiseCapability(context(), functions.as_mut_ptr()) })?;
+        let promise =
+            Value::checked(unsafe { qjs::JS_NewPromiseCapability(context(), functions.as_mut_ptr()) })?;
         Ok((promise, functions.map(Value)))
     }
 
@@ -209,7 +214,8 @@ impl Value {
     /// Returns the low 64 bits of a BigInt.
     pub(crate) fn as_bigint(&self) -> Option<u64> {
         let mut bits = 0;
-        let is_converted = unsafe { qjs::JS_IsBigInt(self.0) && qjs::JS_ToBigInt64(context(), &mut bits, self.0) == 0 };
+        let is_converted =
+            unsafe { qjs::JS_IsBigInt(self.0) && qjs::JS_ToBigInt64(context(), &mut bits, self.0) == 0 };
         is_converted.then_some(bits as u64)
     }
 

@@ -87,7 +87,8 @@ impl Generator<'_> {
             self.types.resources.push(*ty);
             let drop = self.glue.import((module.clone(), format!("[resource-drop]{name}")), &[I32], &[]);
             let name = self.types.name(&name.to_upper_camel_case());
-            let resource = Resource { name, drop, constructor: None, methods: Vec::new(), statics: Vec::new() };
+            let resource =
+                Resource { name, drop, constructor: None, methods: Vec::new(), statics: Vec::new() };
             self.types.world.resources.push(resource);
         }
         for function in definition.functions.values() {
@@ -143,11 +144,12 @@ impl Generator<'_> {
                 self.glue.import((module.into(), name), &vec![I32; parameters], results)
             };
             let new = import("", "new", 0, &[I64]);
-            let [reader, writer] = [("read", "readable"), ("write", "writable")].map(|(verb, end)| ChannelEnd {
-                copy: import("[async-lower]", verb, copy_parameters, &[I32]),
-                cancel: import("", &format!("cancel-{verb}"), 1, &[I32]),
-                drop: import("", &format!("drop-{end}"), 1, &[]),
-            });
+            let [reader, writer] =
+                [("read", "readable"), ("write", "writable")].map(|(verb, end)| ChannelEnd {
+                    copy: import("[async-lower]", verb, copy_parameters, &[I32]),
+                    cancel: import("", &format!("cancel-{verb}"), 1, &[I32]),
+                    drop: import("", &format!("drop-{end}"), 1, &[]),
+                });
             self.types.world.channels.push(Channel { spelling, payload, new, reader, writer });
         }
         Ok(())
@@ -156,8 +158,9 @@ impl Generator<'_> {
     fn export(&mut self, interface: Option<&WorldKey>, function: &Function) -> Result<()> {
         let mangling = CALLBACK.for_func(function);
         let core = self.resolve.wasm_signature(mangling.export_variant(), function);
-        let name_of =
-            |kind| self.resolve.wasm_export_name(mangling, WasmExport::Func { interface, func: function, kind });
+        let name_of = |kind| {
+            self.resolve.wasm_export_name(mangling, WasmExport::Func { interface, func: function, kind })
+        };
         let index = self.types.world.exports.len();
         self.glue.export(name_of(WasmExportKind::Normal), index, &core.params, &core.results);
         let (task_return, is_result_flat) = if mangling.is_async() {
@@ -183,7 +186,12 @@ impl Generator<'_> {
         Ok(())
     }
 
-    fn signature(&mut self, function: &Function, core: &WasmSignature, is_result_flat: bool) -> Result<Signature> {
+    fn signature(
+        &mut self,
+        function: &Function,
+        core: &WasmSignature,
+        is_result_flat: bool,
+    ) -> Result<Signature> {
         Ok(Signature {
             parameters: self.types.tuple(&Vec::from_iter(function.params.iter().map(|one| one.ty)))?,
             are_parameters_flat: !core.indirect_params,

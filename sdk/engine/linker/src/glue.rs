@@ -69,7 +69,13 @@ impl Glue {
     }
 
     /// Exports a function that runs the engine's export with this index.
-    pub(crate) fn export(&mut self, name: String, index: usize, parameters: &[WasmType], results: &[WasmType]) {
+    pub(crate) fn export(
+        &mut self,
+        name: String,
+        index: usize,
+        parameters: &[WasmType],
+        results: &[WasmType],
+    ) {
         let signature = Signature::new(parameters, results);
         let slots = parameters.len() as u32;
         let mut function = Function::new([(1, I32)]);

@@ -71,7 +71,11 @@ extern "C" fn link() -> bool {
     step(|[engine, memory]| {
         let module = snapshot::with_memory(&engine, &memory)?;
         // The node validates the component when it compiles it.
-        ComponentEncoder::default().validate(false).module(&module)?.adapter(glue::NAME, &GLUE.take())?.encode()
+        ComponentEncoder::default()
+            .validate(false)
+            .module(&module)?
+            .adapter(glue::NAME, &GLUE.take())?
+            .encode()
     })
 }
 

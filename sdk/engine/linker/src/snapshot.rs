@@ -17,8 +17,13 @@ pub(crate) fn with_memory(module: &[u8], memory: &[u8]) -> Result<Vec<u8>> {
         match payload? {
             Payload::MemorySection(_) => {
                 let minimum = (memory.len() / PAGE_BYTES) as u64;
-                let ty =
-                    MemoryType { minimum, maximum: None, memory64: false, shared: false, page_size_log2: None };
+                let ty = MemoryType {
+                    minimum,
+                    maximum: None,
+                    memory64: false,
+                    shared: false,
+                    page_size_log2: None,
+                };
                 result.section(MemorySection::new().memory(ty));
             }
             Payload::DataCountSection { .. } => {

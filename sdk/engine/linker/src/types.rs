@@ -107,7 +107,9 @@ impl<'a> Types<'a> {
 
     fn fields(&mut self, types: &[Type]) -> Result<Vec<Field>> {
         let offsets = self.sizes.field_offsets(types).into_iter();
-        offsets.map(|(offset, ty)| Ok(Field { offset: offset.size_wasm32(), ty: self.describe(*ty)? })).collect()
+        offsets
+            .map(|(offset, ty)| Ok(Field { offset: offset.size_wasm32(), ty: self.describe(*ty)? }))
+            .collect()
     }
 
     fn variant(&mut self, style: Style, tag: Int, cases: &[(&str, Option<Type>)]) -> Result<Shape> {
