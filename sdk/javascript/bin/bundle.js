@@ -16,7 +16,7 @@ import { interfaces } from "./interfaces.js";
 import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
-import { POLYFILLS, withoutNativeEncodings } from "./polyfills.js";
+import { POLYFILLS, POLYFILL_IMPORT, withoutNativeEncodings } from "./polyfills.js";
 import { readTextFile, textFiles } from "./text-files.js";
 import { wasmFiles } from "./wasm-files.js";
 import { withoutDom } from "./without-dom.js";
@@ -75,6 +75,14 @@ const standIns = (texts) => ({
   },
 });
 
+/** Keeps the SDK's polyfills out of the passes that only look at the code. They are most of a small program. */
+const withoutPolyfills = {
+  name: "without-polyfills",
+  setup({ onResolve }) {
+    onResolve({ filter: POLYFILL_IMPORT }, ({ path, importer }) => (importer.startsWith(join(SDK, "src", sep)) ? { path, external: true, sideEffects: false } : undefined));
+  },
+};
+
 /** Keeps the optional modules out of the code that decides whether they are needed. */
 const withoutFeatures = standIns({ "src/class/features.js": featuresFor(""), ...WITHOUT_RANGES });
 
@@ -100,7 +108,6 @@ export async function survey(handler, minify, isFetch = undefined) {
   const resolvers = isFetch ? [fetchEntry, own(source)] : [own(source)];
   if (wrangler) resolvers.push(wrangler.plugin);
   const { plain, globals, code } = await withGlobals(resolvers, project);
-  if (process.env.SHARDLOOM_PROJECT) refuseStrangers(project, plain.inputs);
   const uses = (path) => plain.used.includes(join(SDK, path));
   if (isFetch === undefined && !wrangler && seemsToExportFetch(plain.script, uses)) return survey(handler, minify, true);
   // `fetch` imports the types of wasi:http too. A handler that imports them itself is an HTTP component.
@@ -124,10 +131,10 @@ export async function survey(handler, minify, isFetch = undefined) {
   async function bundle(entry) {
     const shared = [generated({ entry, globals, isAsync, isHttp, isBuffered }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), ...resolvers];
     const isDescription = entry === "described";
-    const common = isHttp && (await bundleWith({ project, minify, plugins: [...WITHIN_COMMON, ...shared] }));
+    const common = isHttp && (await bundleWith({ project, isScan: true, plugins: [withoutPolyfills, ...WITHIN_COMMON, ...shared] }));
     const isCommon = common && common.imports.every((one) => COMMON.includes(one));
-    const built = isCommon ? common : await bundleWith({ project, minify: minify && !isDescription, plugins: [interfaces(isAsync ? undefined : withoutWasi3), ...shared] });
-    const { script, map, imports } = built;
+    const plugins = [...(isCommon ? WITHIN_COMMON : [interfaces(isAsync ? undefined : withoutWasi3)]), ...shared];
+    const { script, map, imports } = await bundleWith({ project, minify: minify && !isDescription, plugins });
     return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(map), project, SDK), imports, exported };
   }
   return { notes: [...notes], bundle, code, hasClass, migrations, isFetch: Boolean(isFetch), sources: sourceFiles(plain.inputs) };
@@ -158,10 +165,10 @@ function sourceFiles(inputs) {
 /** Bundles a handler with the globals that it uses, and with those that their modules use in turn. */
 async function withGlobals(resolvers, project) {
   for (let globals = [], names = new Set(); ; ) {
-    const plain = await bundleWith({ project, define: MARKS, plugins: [generated({ entry: "built", globals }), withoutFeatures, interfaces(), ...resolvers] });
+    const plain = await bundleWith({ project, isScan: true, define: MARKS, plugins: [generated({ entry: "built", globals }), withoutFeatures, withoutPolyfills, interfaces(), ...resolvers] });
     const code = codeToScan(plain);
     for (const name of globalsUsedBy(code)) names.add(name);
-    if (plain.used.some((path) => path.includes(`${sep}web-streams-polyfill${sep}`))) names.add("ReadableStream");
+    if (/^import .* "web-streams-polyfill/m.test(plain.script) || plain.used.some((path) => path.includes(`${sep}web-streams-polyfill${sep}`))) names.add("ReadableStream");
     const needed = modulesFor(names);
     if (needed.length === globals.length) return { plain, globals, code };
     globals = needed;
@@ -205,7 +212,7 @@ function generated({ entry, globals, isAsync, isHttp, isBuffered }) {
   };
 }
 
-async function bundleWith({ project, minify = false, define, plugins }) {
+async function bundleWith({ project, minify = false, isScan = false, define, plugins }) {
   const { outputFiles, metafile } = await build({
     entryPoints: [`${GENERATED}:main`],
     bundle: true,
@@ -217,7 +224,8 @@ async function bundleWith({ project, minify = false, define, plugins }) {
     write: false,
     // Nothing is written there: the map names sources from it.
     outfile: join(project, "bundle.js"),
-    sourcemap: "external",
+    sourcemap: isScan ? false : "external",
+    sourcesContent: false,
     metafile: true,
     logLevel: "silent",
     inject: [join(SDK, "src/web/env.js")],
@@ -227,7 +235,8 @@ async function bundleWith({ project, minify = false, define, plugins }) {
   });
   const outputs = Object.values(metafile.outputs);
   const used = outputs.flatMap((output) => Object.entries(output.inputs)).filter(([, { bytesInOutput }]) => bytesInOutput > 0);
-  const [map, script] = outputFiles.map((file) => file.text);
+  if (process.env.SHARDLOOM_PROJECT) refuseStrangers(project, Object.keys(metafile.inputs));
+  const [script, map] = outputFiles.map((file) => file.text).reverse();
   return {
     script,
     map,

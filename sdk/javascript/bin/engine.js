@@ -8,6 +8,7 @@ import { createHash, randomFillSync } from "node:crypto";
 import { readFileSync, readdirSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
+import { setFlagsFromString } from "node:v8";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
 /** The interfaces that only this SDK needs, by the package that they belong to. */
@@ -18,6 +19,9 @@ const OWN_WIT = {
   "wasi-http-0.3": ["client.wit"],
 };
 const WALL_CLOCK = 0;
+
+// Optimising the two modules takes four times as long as a usual build runs them.
+setFlagsFromString("--no-wasm-dynamic-tiering --no-wasm-tier-up");
 
 /** @type {Map<string, WebAssembly.Module>} */
 const modules = new Map();

@@ -6,6 +6,7 @@ import { fileURLToPath } from "node:url";
 
 /** The packages that implement globals. They mention globals and locale methods that they do not need. */
 export const POLYFILLS = /node_modules[\\/](core-js-pure|web-streams-polyfill|urlpattern-polyfill|pako|@exodus[\\/]bytes)[\\/]/;
+export const POLYFILL_IMPORT = /^(core-js-pure|web-streams-polyfill|urlpattern-polyfill|pako|@exodus\/bytes)(\/|$)/;
 
 const ENCODINGS = /@exodus[\\/]bytes[\\/]/;
 
