@@ -18,9 +18,10 @@ use super::binary::Architecture;
 /// The directory of the texts that no crate provides.
 const DIRECTORY: &str = "xtask/package/notices";
 /// The titles and files of the notices that the dependency graph does not reveal.
-const OTHER_SOFTWARE: [(&str, &str); 6] = [
+const OTHER_SOFTWARE: [(&str, &str); 7] = [
     ("Rust standard library", "rust.txt"),
     ("SQLite and its C library", "sqlite.txt"),
+    ("JavaScript engine", "../../../sdk/javascript/engine/NOTICE.txt"),
     ("WASI interfaces", "wasi.txt"),
     ("libdivsufsort-lite", "divsufsort.txt"),
     ("GNU C Library and GCC runtime", "glibc.txt"),
