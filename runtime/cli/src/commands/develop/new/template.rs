@@ -98,8 +98,8 @@ pub(super) fn placement_files(kind: ProjectKind, language: Language, name: &str)
         Language::C => "make test",
     };
     if let Some(readme) = files.get_mut(README) {
-        let text = readme.replace("{language}", &language.to_string());
-        *readme = text.replace("{source}", &source).replace("{test}", test);
+        let text = String::from_utf8_lossy(readme).replace("{language}", &language.to_string());
+        *readme = text.replace("{source}", &source).replace("{test}", test).into_bytes();
     }
     files
 }
