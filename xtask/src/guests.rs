@@ -12,7 +12,7 @@ use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
 /// The Rust guests, which are the members of the `guests/` workspace.
-const RUST_GUESTS: [&str; 31] = [
+const RUST_GUESTS: [&str; 32] = [
     "bank",
     "by-busy-time",
     "by-range",
@@ -26,6 +26,7 @@ const RUST_GUESTS: [&str; 31] = [
     "faulty-weigher",
     "favour-tenants",
     "gateway",
+    "gateway-direct",
     "impure-shard-function",
     "kv",
     "kv-wasi",

@@ -5,6 +5,7 @@
 //! |---|---|
 //! | `x-user` | Names the subject. A real gateway would check a login |
 //! | `x-host` | Relays to this host, with all headers and no subject of its own |
+//! | `x-inner-NAME` | Becomes the header `NAME` of the inner request |
 //! | `x-then` | After the inner call: `trap`, `hang`, `read-state`, or `repeat` it a second later |
 
 use wasip2::clocks::monotonic_clock::subscribe_duration;
@@ -74,6 +75,9 @@ fn respond(request: &IncomingRequest) -> Result<Response, ErrorCode> {
     let mut inner_headers = headers.clone();
     // The node continues the trace by itself.
     inner_headers.retain(|(name, _)| name != "traceparent");
+    for (name, _) in &mut inner_headers {
+        *name = name.trim_start_matches("x-inner-").to_owned();
+    }
     inner_headers.extend(host.is_none().then_some(subject));
     let body = read(request.consume().unwrap());
     let call = || relay(request, host.unwrap_or("shardloom.internal"), &inner_headers, &body);

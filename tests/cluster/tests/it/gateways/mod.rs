@@ -2,9 +2,11 @@
 
 mod access;
 mod deploys;
+mod direct;
 mod failures;
 mod files;
 mod guard;
+mod streams;
 mod workers;
 
 use std::time::Duration;
@@ -32,6 +34,11 @@ fn with_gateway(nodes: usize, settings: &[&str], test: impl FnOnce(&mut Cluster)
 
 fn deploy_gateway(cluster: &Cluster, flags: &[&str]) -> Result<()> {
     cluster.deploy("gateway", "site", &[&["--key-from=none", "--grant=invoke:live"], flags].concat())
+}
+
+/// Replaces the gateway with one that uses the `objects` import and the `http-handler` export.
+fn deploy_direct(cluster: &Cluster, flags: &[&str]) -> Result<()> {
+    cluster.deploy("gateway-direct", "site", &[&["--key-from=none", "--grant=invoke:live"], flags].concat())
 }
 
 fn path(room: &str, method: &str) -> String {
