@@ -9,6 +9,8 @@ import { INTERNAL, defineInterface, definePairIterable, expectArguments, isObjec
 /** Matches a header name or a method. */
 export const TOKEN = /^[!#$%&'*+.^_`|~0-9A-Za-z-]+$/;
 const PRINTABLE = /^[ -~]*$/;
+/** The longest value in code units that `pairOf` retains, which bounds the memory of its cache. */
+const RETAINED_VALUE_LENGTH_MAX = 256;
 /** @type {Pairs} The placeholder until an instance gets its own list. */
 const NO_PAIRS = [];
 const { propertyIsEnumerable } = Object.prototype;
@@ -63,7 +65,7 @@ export class Headers {
    */
   append(name, value) {
     if (value === undefined) expectArguments(arguments.length, 2);
-    const pair = pairOf(name, value);
+    const pair = pairOf(fieldOf(name), value);
     if (this.#isImmutable) throw immutableError();
     this.#sorted = undefined;
     this.#pairs.push(pair);
@@ -71,7 +73,7 @@ export class Headers {
 
   /** @param {string} name */
   delete(name) {
-    const key = nameOf(name);
+    const key = fieldOf(name).name;
     if (this.#isImmutable) throw immutableError();
     this.#sorted = undefined;
     removePairs(this.#pairs, key);
@@ -79,7 +81,7 @@ export class Headers {
 
   /** @param {string} name */
   get(name) {
-    return combinedValue(this.#pairs, nameOf(name));
+    return combinedValue(this.#pairs, fieldOf(name).name);
   }
 
   getSetCookie() {
@@ -88,7 +90,7 @@ export class Headers {
 
   /** @param {string} name */
   has(name) {
-    return firstValue(this.#pairs, nameOf(name)) !== undefined;
+    return firstValue(this.#pairs, fieldOf(name).name) !== undefined;
   }
 
   /**
@@ -97,7 +99,7 @@ export class Headers {
    */
   set(name, value) {
     if (value === undefined) expectArguments(arguments.length, 2);
-    const pair = pairOf(name, value);
+    const pair = pairOf(fieldOf(name), value);
     if (this.#isImmutable) throw immutableError();
     this.#sorted = undefined;
     setPair(this.#pairs, pair);
@@ -125,16 +127,14 @@ export function pairsOfInit(init) {
   if (iterate === undefined || iterate === null) {
     const keys = Reflect.ownKeys(init);
     for (let index = 0, key; (key = keys[index]) !== undefined; index++) {
-      if (!propertyIsEnumerable.call(init, key)) continue;
-      const name = nameOf(key);
-      pairs.push(validatedPair(name, init[key]));
+      if (propertyIsEnumerable.call(init, key)) pairs.push(pairOf(fieldOf(key), init[key]));
     }
     return pairs;
   }
   for (const pair of init) {
     const items = Array.isArray(pair) || !isObject(pair) ? pair : [.../** @type {Iterable<unknown>} */ (pair)];
     if (!Array.isArray(items) || items.length !== 2) throw new TypeError("a header must be a pair of a name and a value");
-    pairs.push(pairOf(items[0], items[1]));
+    pairs.push(pairOf(fieldOf(items[0]), items[1]));
   }
   return pairs;
 }
@@ -170,10 +170,26 @@ function sortAndCombine(pairs) {
   return combined;
 }
 
-const nameOf = memoize((name) => {
-  if (!TOKEN.test(name)) throw new TypeError(`${JSON.stringify(name)} is not a valid header name`);
-  return name.toLowerCase();
+/**
+ * @typedef {object} Field
+ * @property {string} name In lower case.
+ * @property {[string, string]} latestPair Most headers get the same value in every message, which is then validated once.
+ */
+
+const fieldOf = memoize((given) => {
+  if (!TOKEN.test(given)) throw new TypeError(`${JSON.stringify(given)} is not a valid header name`);
+  const name = given.toLowerCase();
+  return /** @type {Field} */ ({ name, latestPair: [name, ""] });
 });
+
+/** @type {(field: Field, value: unknown) => [string, string]} */
+function pairOf(field, value) {
+  if (field.latestPair[1] === value) return field.latestPair;
+  /** @type {[string, string]} */
+  const pair = [field.name, valueOf(`${value}`)];
+  if (pair[1].length <= RETAINED_VALUE_LENGTH_MAX) field.latestPair = pair;
+  return pair;
+}
 
 /** @param {string} text */
 function valueOf(text) {
@@ -182,12 +198,3 @@ function valueOf(text) {
   if (/[\0\r\n]/.test(value)) throw new TypeError("a header value must not contain a line break or a NUL");
   return value;
 }
-
-/** Nearly every message has a content type, and a program uses few. */
-const contentTypePair = memoize((text) => /** @type {[string, string]} */ (["content-type", valueOf(text)]));
-
-/** @type {(name: string, value: unknown) => [string, string]} */
-const validatedPair = (name, value) => (name === "content-type" ? contentTypePair(value) : [name, valueOf(`${value}`)]);
-
-/** @type {(name: unknown, value: unknown) => [string, string]} */
-const pairOf = (name, value) => validatedPair(nameOf(name), value);
