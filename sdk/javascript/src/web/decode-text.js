@@ -4,7 +4,8 @@ import { TextDecoder as FullDecoder } from "@exodus/bytes/encoding-lite.js";
 
 import { decode } from "../utf8.js";
 
-const lossyDecoder = /* @__PURE__ */ new FullDecoder("utf-8", { ignoreBOM: true });
+/** @type {InstanceType<typeof FullDecoder> | undefined} */
+let lossyDecoder;
 
 /**
  * Decodes UTF-8. Invalid bytes become U+FFFD.
@@ -13,7 +14,7 @@ const lossyDecoder = /* @__PURE__ */ new FullDecoder("utf-8", { ignoreBOM: true 
  */
 export function decodeLossy(bytes) {
   // `decode` is faster, but accepts only valid input.
-  return decode(bytes) ?? lossyDecoder.decode(/** @type {Uint8Array<ArrayBuffer>} */ (bytes));
+  return decode(bytes) ?? (lossyDecoder ??= new FullDecoder("utf-8", { ignoreBOM: true })).decode(/** @type {Uint8Array<ArrayBuffer>} */ (bytes));
 }
 
 /**

@@ -8,8 +8,6 @@ import { defineInterface, toDictionary, viewOf } from "./webidl.js";
 
 export { TextDecoderStream, TextEncoderStream } from "@exodus/bytes/encoding-lite.js";
 
-const fullEncoder = new FullEncoder();
-
 export class TextEncoder {
   get encoding() {
     return "utf-8";
@@ -24,7 +22,7 @@ export class TextEncoder {
    * @param {Uint8Array} destination
    */
   encodeInto(text, destination) {
-    return fullEncoder.encodeInto(text, destination);
+    return new FullEncoder().encodeInto(text, destination);
   }
 }
 

@@ -86,8 +86,6 @@ export function viewOf(value) {
   return value instanceof ArrayBuffer ? new Uint8Array(value) : new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
 }
 
-const ITERATOR_PROTOTYPE = Object.getPrototypeOf(Object.getPrototypeOf([][Symbol.iterator]()));
-
 /**
  * Adds `entries`, `keys`, `values`, `forEach` and iteration to a class. They see changes made during the iteration.
  *
@@ -119,7 +117,8 @@ export function definePairIterable(Class, name, pairsOf) {
     }
   }
   defineInterface(PairIterator, `${name} Iterator`);
-  Object.setPrototypeOf(PairIterator.prototype, ITERATOR_PROTOTYPE);
+  const iteratorPrototype = Object.getPrototypeOf(Object.getPrototypeOf([][Symbol.iterator]()));
+  Object.setPrototypeOf(PairIterator.prototype, iteratorPrototype);
   Reflect.deleteProperty(PairIterator.prototype, "constructor");
 
   /** @param {0 | 1} [column] */

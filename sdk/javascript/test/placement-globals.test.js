@@ -1,0 +1,28 @@
+// The web globals of shard functions. The build injects them into every module, so their own modules form a cycle.
+
+import { execFile } from "node:child_process";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+const here = (path) => fileURLToPath(new URL(path, import.meta.url));
+
+const CONDITIONS = {
+  clone: "structuredClone(new Map([[1, 2]])).get(1) === 2",
+  text: 'new TextDecoder().decode(new TextEncoder().encode("é").subarray(1)) === "\\ufffd"',
+  url: 'new URL("HTTP://a/b/../?c=%ff").searchParams.keys().next().value === "c"',
+};
+
+for (const names of [["clone"], ["text"], ["url"], ["text", "clone", "url"]]) {
+  test(`top-level code of a shard function can use ${names.join(", ")}`, async (context) => {
+    const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+    context.after(() => rm(project, { recursive: true }));
+    const checks = names.map((name) => `if (!(${CONDITIONS[name]})) throw new Error("wrong result: ${name}");`);
+    await writeFile(join(project, "shard.js"), `${checks.join("\n")}\nexport const shardOf = () => 0;\n`);
+    const options = ["--world", "shard-function", "--wit", here("../../../wit"), "--out", "shard.wasm"];
+    await promisify(execFile)(process.execPath, [here("../bin/componentize-placement.js"), "shard.js", ...options], { cwd: project });
+  });
+}
