@@ -1,5 +1,7 @@
 // The programs of the benchmark. The first segment of the path selects one, and the second names an object.
 
+/* global WebSocketPair */
+
 import { DurableObject } from "cloudflare:workers";
 import { Hono } from "hono";
 import { getCookie } from "hono/cookie";
