@@ -34,7 +34,7 @@ test("a class gets only the export and the interfaces that it needs", async () =
     const bundled = await (await survey(sourceWith(members), false)).bundle("built");
     const own = bundled.imports.flatMap((name) => /^shardloom:shard\/(.*)@/.exec(name)?.[1] ?? []);
     // Every class can answer `step.call`, which needs `messages` and `transaction`.
-    assert.deepEqual([bundled.exported, own.sort()], [`shardloom:shard/${exported}@0.1.0`, ["expiry", "messages", "ranges", "store", "text", "transaction", ...optional].sort()], members);
+    assert.deepEqual([bundled.exported, own.sort()], [[`shardloom:shard/${exported}@0.1.0`], ["expiry", "messages", "ranges", "store", "transaction", ...optional].sort()], members);
   }
 });
 

@@ -174,6 +174,6 @@ test("the build imports SQL only where it is used, and warns of Drizzle's migrat
   const [using, other] = [await survey(join(project, "with.js"), false), await survey(join(project, "without.js"), false)];
   const [{ imports, exported, script }, { imports: baseline }] = [await using.bundle("built"), await other.bundle("built")];
   assert.deepEqual(imports.filter((name) => !baseline.includes(name)), ["shardloom:shard/sql@0.1.0"]);
-  assert.deepEqual([exported, using.hasClass, script.includes(CREATE), using.notes], ["shardloom:shard/handler@0.1.0", false, true, []]);
+  assert.deepEqual([exported, using.hasClass, script.includes(CREATE), using.notes], [["shardloom:shard/handler@0.1.0"], false, true, []]);
   assert.match(other.notes.join(), /pass the migrations to database\(\)/);
 });
