@@ -5,6 +5,7 @@
  * @param {unknown[]} values
  */
 export function encodeArguments(method, values) {
+  if (values.every(isPlainPrimitive)) return JSON.stringify(values);
   // JSON would turn an omitted optional argument into `null`, which does not select the parameter's default.
   let count = values.length;
   while (count > 0 && values[count - 1] === undefined) count--;
@@ -20,7 +21,11 @@ export function encodeArguments(method, values) {
 }
 
 /** @param {unknown} value */
+const isPlainPrimitive = (value) => typeof value === "string" || Number.isFinite(value) || typeof value === "boolean" || value === null;
+
+/** @param {unknown} value */
 function describeNonJson(value) {
+  if (isPlainPrimitive(value) || value === undefined || Array.isArray(value) || Object.getPrototypeOf(value) === Object.prototype) return undefined;
   if (typeof value === "bigint") return "a BigInt; pass a number or a string";
   if (typeof value === "function" || typeof value === "symbol") return `a ${typeof value}`;
   if (typeof value === "number" && !Number.isFinite(value)) return String(value);

@@ -22,7 +22,7 @@ import {
   trackConnectErrors,
 } from "./errors.js";
 import { Feed } from "./feed.js";
-import { objectProxy } from "./object.js";
+import { SUBSCRIPTION_OPTIONS, objectProxy, randomIdempotencyKey } from "./object.js";
 import { checkBody, checkTimeout, rejectUnknown } from "./options.js";
 import { OwnerWatch } from "./owner-watch.js";
 import { sleep } from "./reconnect.js";
@@ -120,8 +120,11 @@ export class Client {
   }
 
   object(workload, key, options = {}) {
-    const call = (method, body, callOptions) => this.#call(workload, key, method, body, callOptions);
-    return objectProxy({ client: this, workload, key, call }, options);
+    const call = (method, body, given, idempotencyKey) => {
+      const callOptions = Object.entries(given).filter(([name]) => !SUBSCRIPTION_OPTIONS.includes(name));
+      return this.#call(workload, key, method, body, { ...Object.fromEntries(callOptions), idempotencyKey });
+    };
+    return objectProxy({ client: this, workload, key, call, newIdempotencyKey: randomIdempotencyKey }, options);
   }
 
   async call(workload, key, method = "", body = "", { timeout = TIMEOUT_MS, ...options } = {}) {

@@ -28,7 +28,7 @@ const UNREACHABLE = new Set([
 ]);
 const IN_FLIGHT = "the deadline passed while the call was in flight, and it may still commit";
 const REPLY_DISCARDED = /executed, but its reply is (lost|no longer stored)/;
-const DECODER = new TextDecoder();
+const DECODER = /* @__PURE__ */ new TextDecoder();
 /** @type {WeakSet<object> | undefined} The errors that `fetch` got before it had a connection. */
 let connectErrors;
 
@@ -179,21 +179,30 @@ export function fromBodyError(origin, error) {
  */
 export function fromResponse(origin, { status, headers }, body) {
   const type = mediaType(headers);
-  if (type === "application/problem+json") {
-    const { code, detail, title, executed, retryable, epoch } = parseJson(body) ?? {};
-    if (["no", "rolled-back", "unknown"].includes(executed) && typeof retryable === "boolean" && code) {
-      const failure = { code, detail: detail ?? title ?? "", executed, retryable, status, epoch: epoch || undefined };
-      // A wrong URL can cause these errors, so they name it.
-      if (["wrong-cluster", "unauthenticated", "unknown-workload"].includes(code)) failure.detail = `${origin}: ${failure.detail}`;
-      // Another URL may belong to the right cluster.
-      if (code === "wrong-cluster") failure.retryable = true;
-      return failure;
-    }
-  }
+  const failure = type === "application/problem+json" ? fromProblem(origin, status, DECODER.decode(body)) : undefined;
+  if (failure !== undefined) return failure;
   const excerpt = type === "text/plain" ? DECODER.decode(body.subarray(0, EXCERPT_BYTES_MAX)).trim() : "";
   const ending = status === 200 ? " without the headers of a node" : " without a problem document";
   const detail = `${origin}: status ${status}${excerpt ? `: ${excerpt}` : ending}`;
   return { code: "bad-answer", detail, executed: "unknown", retryable: false, status };
+}
+
+/**
+ * Describes a problem document. Returns undefined if it is not one of a node.
+ * @param {string} origin
+ * @param {number} status
+ * @param {string} text
+ * @returns {Failure | undefined}
+ */
+export function fromProblem(origin, status, text) {
+  const { code, detail, title, executed, retryable, epoch } = parseJson(text) ?? {};
+  if (!["no", "rolled-back", "unknown"].includes(executed) || typeof retryable !== "boolean" || !code) return undefined;
+  const failure = { code, detail: detail ?? title ?? "", executed, retryable, status, epoch: epoch || undefined };
+  // A wrong URL can cause these errors, so they name it.
+  if (["wrong-cluster", "unauthenticated", "unknown-workload"].includes(code)) failure.detail = `${origin}: ${failure.detail}`;
+  // Another URL may belong to the right cluster.
+  if (code === "wrong-cluster") failure.retryable = true;
+  return failure;
 }
 
 /**
@@ -210,10 +219,10 @@ export function mediaType(headers) {
   return headers.get("content-type")?.split(";")[0].trim();
 }
 
-/** @param {Uint8Array} body */
-function parseJson(body) {
+/** @param {string} text */
+function parseJson(text) {
   try {
-    return JSON.parse(DECODER.decode(body));
+    return JSON.parse(text);
   } catch {
     return undefined;
   }

@@ -1,18 +1,89 @@
 // The client inside a gateway. The node routes and retries these requests itself. `gateway.d.ts` has the types.
 
+/// <reference lib="es2024.string" />
+/// <reference path="./guest.d.ts" />
+
+import { PLAIN_CALL, callObject, decode } from "@shardloom/guest/inner-call";
+
 import { encodeArguments } from "./arguments.js";
-import { fromNetworkError, fromResponse, toError } from "./errors.js";
-import { objectProxy } from "./object.js";
+import { fromProblem, toError } from "./errors.js";
+import { SUBSCRIPTION_OPTIONS, objectProxy } from "./object.js";
 import { rejectUnknown } from "./options.js";
-import { percentEncode, toHeaders } from "./text.js";
-import { innerTarget, pairsOf } from "./urls.js";
+import { notUnicode, percentEncode, toHeaders } from "./text.js";
+import { innerTarget, keyText, pairsOf } from "./urls.js";
 
 export { BadCall, CallError, Conflict, Failed, GuestFault, InDoubt, Invalid, NotFound, Refused, Unavailable } from "./errors.js";
 
 /** @import { ForwardOptions, GatewayCallOptions, GatewayObjectOptions } from "./gateway.js" */
 
 const ORIGIN = "http://shardloom.internal";
-const DECODER = new TextDecoder();
+const KNOWN_OPTIONS = new Set(["subject", "idempotencyKey", "timeout", "headers", "signal", ...SUBSCRIPTION_OPTIONS]);
+/** Matches a header value that needs no conversion. */
+const PLAIN_VALUE = /^[!-~]+$/;
+
+/** @typedef {import("./object.js").Target} Target */
+
+class Reply {
+  /** @param {Uint8Array} body */
+  constructor(body) {
+    this.body = body;
+    this.tries = 1;
+  }
+
+  json() {
+    return JSON.parse(decode(this.body) ?? "");
+  }
+}
+
+/** @implements {Target} */
+class InnerTarget {
+  /**
+   * @param {string} workload
+   * @param {string} key
+   * @param {string | undefined} subject
+   */
+  constructor(workload, key, subject) {
+    this.workload = workload;
+    this.key = key;
+    this.subject = subject;
+  }
+
+  /** @returns {Target["client"]} */
+  get client() {
+    return {
+      ask: (_workload, _key, method = "", own = {}) => this.call(method, undefined, { ...own, subject: this.subject }, undefined),
+      connect: rejectConnection,
+      follow: rejectConnection,
+    };
+  }
+
+  /**
+   * Sends a call, or a query if there is no body.
+   * @param {string} method
+   * @param {string | undefined} body
+   * @param {GatewayCallOptions} options
+   * @param {string | undefined} idempotencyKey
+   */
+  async call(method, body, options, idempotencyKey) {
+    for (const name in options) if (!KNOWN_OPTIONS.has(name)) rejectUnknown({ [name]: true });
+    const isPlain = body !== undefined && idempotencyKey === undefined && options.headers === undefined && options.timeout === undefined;
+    const request = {
+      workload: this.workload,
+      key: checkUnicode("key", keyText(this.key)),
+      method,
+      subject: checkSubject(options.subject),
+      options: isPlain ? PLAIN_CALL : { kind: body === undefined ? "query" : "call", headers: headersOf(options, idempotencyKey), parameters: [] },
+      body: body ?? "",
+      signal: options.signal,
+    };
+    try {
+      return new Reply(await callObject(request));
+    } catch (error) {
+      options.signal?.throwIfAborted();
+      throw Object(error).payload === undefined ? error : errorOf(Object(error).payload, idempotencyKey);
+    }
+  }
+}
 
 /**
  * @param {string} workload
@@ -21,20 +92,7 @@ const DECODER = new TextDecoder();
  */
 export function object(workload, key, options = {}) {
   if (typeof options !== "object") throw new TypeError("pass the subject as an option: object(workload, key, { subject })");
-  const { subject } = options;
-  /** @type {import("./object.js").Target} */
-  const target = {
-    workload,
-    key,
-    call: (method, body, own) => send(innerTarget(workload, key, method), body, own),
-    client: {
-      ask: (_workload, _key, method = "", own = {}) => send(innerTarget(workload, key, method), undefined, { ...own, subject }),
-      connect: rejectConnection,
-      follow: rejectConnection,
-    },
-    isRetriedByNode: true,
-  };
-  return objectProxy(target, options);
+  return objectProxy(new InnerTarget(workload, key, options.subject), options);
 }
 
 /**
@@ -57,44 +115,51 @@ export function forward(request, workload, key, { subject, method = "", args = [
     if (query.some(([name]) => name === "args")) throw new TypeError('the option `args` conflicts with the URL parameter "args"');
     query.push(["args", encodeArguments(method, args)]);
   }
-  const headers = { "shardloom-forward": innerTarget(workload, key, method, query), "shardloom-subject": encodeSubject(subject) };
+  const headers = { "shardloom-forward": innerTarget(workload, key, method, query), "shardloom-subject": percentEncode("subject", checkSubject(subject)) };
   return new Response(null, { headers });
 }
 
 /**
- * Sends a call, or a query if there is no body.
- * @param {string} target
- * @param {string | undefined} body
  * @param {GatewayCallOptions} options
+ * @param {string | undefined} idempotencyKey
  */
-async function send(target, body, { subject, idempotencyKey, timeout, headers: own, signal, ...unknown }) {
-  rejectUnknown(unknown);
-  const headers = toHeaders(own, idempotencyKey);
-  headers.set("shardloom-subject", encodeSubject(subject));
+function headersOf({ headers: own, timeout }, idempotencyKey) {
+  /** @type {Map<string, string>} */
+  const headers = new Map();
+  if (own === undefined && typeof idempotencyKey === "string" && PLAIN_VALUE.test(idempotencyKey)) headers.set("idempotency-key", idempotencyKey);
+  else if (own !== undefined || idempotencyKey !== undefined) toHeaders(own, idempotencyKey).forEach((value, name) => headers.set(name, value));
+  headers.delete("shardloom-subject");
   if (timeout !== undefined && timeout < Infinity) headers.set("shardloom-timeout-ms", String(Math.ceil(timeout)));
-  let response;
-  let content;
-  try {
-    response = await fetch(ORIGIN + target, { method: body === undefined ? "GET" : "POST", headers, body, signal, redirect: "manual" });
-    content = new Uint8Array(await response.arrayBuffer());
-  } catch (cause) {
-    signal?.throwIfAborted();
-    if (Object(cause).code !== "HTTP-request-denied") throw toError({ ...fromNetworkError(ORIGIN, cause, true), idempotencyKey, cause }, true, 1);
-    const detail = 'only a gateway can call objects this way: set key_from = "none" in shardloom.toml';
-    throw toError({ code: "forbidden", detail, executed: "no", retryable: false }, false, 1);
-  }
-  if (response.status === 200) return { body: content, json: () => JSON.parse(DECODER.decode(content)), tries: 1 };
-  const failure = fromResponse(ORIGIN, response, content);
-  throw toError({ ...failure, idempotencyKey }, failure.executed === "unknown", 1);
+  return [...headers];
+}
+
+/**
+ * @param {{ status: number, body: Uint8Array }} response
+ * @param {string | undefined} idempotencyKey
+ */
+function errorOf({ status, body }, idempotencyKey) {
+  const detail = `${ORIGIN}: status ${status} without a problem document`;
+  const failure = fromProblem(ORIGIN, status, decode(body) ?? "") ?? { code: "bad-answer", detail, executed: "unknown", retryable: false, status };
+  return toError({ ...failure, idempotencyKey }, failure.executed === "unknown", 1);
+}
+
+/**
+ * The host would replace a lone surrogate, and so give two keys one object, or two subjects one identity.
+ * @param {string} argument
+ * @param {string} text
+ */
+function checkUnicode(argument, text) {
+  if (text.isWellFormed()) return text;
+  throw notUnicode(argument);
 }
 
 /**
  * Rejects other types, because `null` would otherwise become a logged-in user named "null".
  * @param {unknown} subject
  */
-function encodeSubject(subject = "") {
+function checkSubject(subject = "") {
   if (typeof subject !== "string") throw new TypeError("the subject must be a string, or undefined for an anonymous visitor");
-  return percentEncode("subject", subject);
+  return checkUnicode("subject", subject);
 }
 
 /** @returns {never} */

@@ -108,10 +108,13 @@ export interface Target {
   client: Pick<Client, "connect" | "follow"> & { ask(...args: Parameters<Client["ask"]>): Promise<JsonReply> };
   workload: string;
   key: string;
-  call(method: string, body: string, options: MethodOptions): Promise<JsonReply>;
-  /** If true, calls need no generated idempotency key. */
-  isRetriedByNode?: boolean;
+  call(method: string, body: string, options: MethodOptions, idempotencyKey: string | undefined): Promise<JsonReply>;
+  /** Absent if the node retries the calls, which then need no key. */
+  newIdempotencyKey?(): string;
 }
+
+export const SUBSCRIPTION_OPTIONS: string[];
+export function randomIdempotencyKey(): string;
 
 export function objectProxy(target: Target, options: ObjectOptions): object;
 

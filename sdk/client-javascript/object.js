@@ -7,10 +7,8 @@ import { idempotencyKeyOf, toHeaders } from "./text.js";
 
 /** Size of a generated idempotency key. With 32 hex digits, a retry gets the stored reply even with a new token. */
 const IDEMPOTENCY_KEY_BYTES = 16;
-/** Properties that `await`, `JSON.stringify` and UI frameworks probe for. A method would make them send requests. */
-const NOT_A_METHOD = /^(then$|toJSON$|\$|__)/;
 /** Options that a method's `with` accepts, and that only `subscribe` uses. */
-const SUBSCRIPTION_OPTIONS = ["after", "silence", "onBreak", "onOpen"];
+export const SUBSCRIPTION_OPTIONS = ["after", "silence", "onBreak", "onOpen"];
 
 /** @import { ConnectOptions } from "./client.js" */
 /** @import { MethodOptions, ObjectOptions, Target } from "./object.js" */
@@ -20,28 +18,55 @@ const SUBSCRIPTION_OPTIONS = ["after", "silence", "onBreak", "onOpen"];
  * @param {ObjectOptions} options
  */
 export function objectProxy(target, options) {
-  const { client, workload, key } = target;
-  if (typeof workload !== "string" || !["string", "number"].includes(typeof key)) {
+  const { workload, key } = target;
+  if (typeof workload !== "string" || (typeof key !== "string" && typeof key !== "number")) {
     throw new TypeError('an object needs a workload and a key, as in client.object("chat", "lobby")');
   }
   if ("idempotencyKey" in options) {
     throw new TypeError("an idempotency key identifies one call: use object.METHOD.with({ idempotencyKey })(...)");
   }
-  const { headers, signal } = options;
-  const members = Object.freeze({
-    [Symbol.toStringTag]: `${workload}/${key}`,
-    /** @param {ConnectOptions} [own] */
-    $connect: (own = {}) => client.connect(workload, key, "", merge({ headers, signal }, own)),
-  });
-  /** @type {Map<string, unknown>} */
-  const methods = new Map();
-  return new Proxy(members, {
-    get(_, name) {
-      if (typeof name === "symbol" || name in members || NOT_A_METHOD.test(name)) return Reflect.get(members, name);
-      if (!methods.has(name)) methods.set(name, remoteMethod(target, name, options));
-      return methods.get(name);
-    },
-  });
+  return new Proxy({ [Symbol.toStringTag]: `${workload}/${key}` }, new ObjectHandler(target, options));
+}
+
+/**
+ * Returns true for the properties that `await`, `JSON.stringify` and UI frameworks probe for. A method would make them send requests.
+ * @param {string} name
+ */
+const isProbe = (name) => name === "then" || name === "toJSON" || name[0] === "$" || (name[0] === "_" && name[1] === "_");
+
+/** The handler of the proxy. A gateway creates one in each request, so it creates a method only when that is used. */
+class ObjectHandler {
+  /**
+   * @param {Target} target
+   * @param {ObjectOptions} options
+   */
+  constructor(target, options) {
+    this.target = target;
+    this.options = options;
+    /** @type {Record<string, unknown>} */
+    this.methods = {};
+  }
+
+  /**
+   * @param {object} members
+   * @param {string | symbol} name
+   */
+  get(members, name) {
+    if (name === "$connect") return (this.methods[name] ??= this.connect.bind(this));
+    if (typeof name === "symbol" || name in members || isProbe(name)) return Reflect.get(members, name);
+    return (this.methods[name] ??= remoteMethod(this.target, name, this.options));
+  }
+
+  set() {
+    return false;
+  }
+
+  /** @param {ConnectOptions} own */
+  connect(own = {}) {
+    const { client, workload, key } = this.target;
+    const { headers, signal } = this.options;
+    return client.connect(workload, key, "", merge({ headers, signal }, own));
+  }
 }
 
 /**
@@ -60,12 +85,11 @@ function remoteMethod(target, name, options) {
     if (name === "signal" && values.length === 2 && values[1] === undefined && (await mayBeWorkflow(target, options))) {
       throw new TypeError(`the value of the signal ${JSON.stringify(values[0])} is undefined: pass a value or null, or omit it to send true`);
     }
-    const idempotencyKey = idempotencyKeyOf(options.idempotencyKey) ?? (target.isRetriedByNode ? undefined : randomKey());
-    if (idempotencyKey !== undefined && toHeaders(options.headers).has("idempotency-key")) {
+    const idempotencyKey = idempotencyKeyOf(options.idempotencyKey) ?? target.newIdempotencyKey?.();
+    if (idempotencyKey !== undefined && options.headers !== undefined && toHeaders(options.headers).has("idempotency-key")) {
       throw new TypeError("an object sets the header idempotency-key itself: use object.METHOD.with({ idempotencyKey })(...)");
     }
-    const callOptions = Object.fromEntries(Object.entries(options).filter(([option]) => !SUBSCRIPTION_OPTIONS.includes(option)));
-    const reply = await target.call(name, encodeArguments(name, values), { ...callOptions, idempotencyKey });
+    const reply = await target.call(name, encodeArguments(name, values), options, idempotencyKey);
     try {
       return reply.body.length === 0 ? undefined : reply.json();
     } catch (cause) {
@@ -73,16 +97,15 @@ function remoteMethod(target, name, options) {
       throw toError({ code: "bad-answer", detail, executed: "unknown", retryable: false, idempotencyKey, cause }, true, reply.tries);
     }
   }
-  return Object.assign(call, {
-    /** @param {MethodOptions} own */
-    with: (own) => remoteMethod(target, name, merge(options, own)),
-    /** @param {unknown[]} values */
-    subscribe(...values) {
-      const args = encodeArguments(name, values);
-      const params = args === "[]" ? undefined : { args };
-      return new Subscription(target.client.follow(target.workload, target.key, name, { ...options, params }));
-    },
-  });
+  /** @param {MethodOptions} own */
+  call.with = (own) => remoteMethod(target, name, merge(options, own));
+  /** @param {unknown[]} values */
+  call.subscribe = (...values) => {
+    const args = encodeArguments(name, values);
+    const params = args === "[]" ? undefined : { args };
+    return new Subscription(target.client.follow(target.workload, target.key, name, { ...options, params }));
+  };
+  return call;
 }
 
 /**
@@ -107,15 +130,20 @@ async function mayBeWorkflow({ client, workload, key }, { headers, signal }) {
  * @returns {Options}
  */
 function merge(outer, inner) {
-  const headers = toHeaders(outer.headers);
-  toHeaders(inner.headers).forEach((value, name) => headers.set(name, value));
-  const signal = outer.signal && inner.signal ? AbortSignal.any([outer.signal, inner.signal]) : (inner.signal ?? outer.signal);
-  const given = Object.entries(inner).filter(([, value]) => value !== undefined);
-  return { ...inner, ...outer, ...Object.fromEntries(given), headers: Object.fromEntries(headers), signal };
+  /** @type {Record<string, unknown>} */
+  const merged = { ...outer };
+  for (const [name, value] of Object.entries(inner)) if (value !== undefined || !(name in merged)) merged[name] = value;
+  merged.signal = outer.signal && inner.signal ? AbortSignal.any([outer.signal, inner.signal]) : (inner.signal ?? outer.signal);
+  if (merged.headers !== undefined) {
+    const headers = toHeaders(outer.headers);
+    toHeaders(inner.headers).forEach((value, name) => headers.set(name, value));
+    merged.headers = Object.fromEntries(headers);
+  }
+  return /** @type {Options} */ (merged);
 }
 
 /** Avoids `crypto.randomUUID`, which a page that is served over plain HTTP does not have. */
-function randomKey() {
+export function randomIdempotencyKey() {
   const bytes = crypto.getRandomValues(new Uint8Array(IDEMPOTENCY_KEY_BYTES));
   return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
 }

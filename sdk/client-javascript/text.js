@@ -60,7 +60,9 @@ export function percentEncode(argument, text) {
   try {
     return encodeURIComponent(text);
   } catch (cause) {
-    if (!(cause instanceof URIError)) throw cause;
-    throw new TypeError(`the ${argument} is not valid Unicode: it contains a lone surrogate`, { cause });
+    throw cause instanceof URIError ? notUnicode(argument) : cause;
   }
 }
+
+/** @param {string} argument */
+export const notUnicode = (argument) => new TypeError(`the ${argument} is not valid Unicode: it contains a lone surrogate`);

@@ -13,6 +13,16 @@ export function nodeOrigin(server) {
   return url.origin;
 }
 
+/** @param {unknown} key */
+export function keyText(key) {
+  if (typeof key === "string") return key;
+  // All such requests would share one object.
+  if (lacksText(key) || (typeof key === "object" && String(key).includes("[object "))) {
+    throw new TypeError(`the key must be a string, not ${key}`);
+  }
+  return String(key);
+}
+
 /**
  * Returns the target for a method of a shard handler.
  * @param {string} workload
@@ -21,15 +31,12 @@ export function nodeOrigin(server) {
  * @param {Params} [params]
  */
 export function callTarget(workload, key, method, params) {
-  // All such requests would share one object.
-  if (lacksText(key) || (typeof key === "object" && String(key).includes("[object "))) {
-    throw new TypeError(`the key must be a string, not ${key}`);
-  }
+  const text = keyText(key);
   const pairs = pairsOf(params);
   const reserved = pairs.find(([name]) => name === "method" || name === "key");
   if (reserved) throw new TypeError(`the URL parameter "${reserved[0]}" is reserved`);
   if (method !== "") pairs.unshift(["method", method]);
-  return withQuery(`/v1/call/${segment("workload", workload)}/${segment("key", String(key))}`, pairs);
+  return withQuery(`/v1/call/${segment("workload", workload)}/${segment("key", text)}`, pairs);
 }
 
 /**

@@ -252,6 +252,25 @@ declare module "wasi:keyvalue/atomics@0.2.0-draft2" {
 }
 
 /** Random numbers that nobody can guess. */
+/** A gateway's calls to objects. */
+declare module "shardloom:shard/objects@0.1.0" {
+  export interface Options {
+    kind: "call" | "query";
+    headers: [string, string][];
+    parameters: [string, string][];
+  }
+
+  /** The payload of the error with which `invoke` rejects. The body is a problem, as JSON. */
+  export interface Failure {
+    status: number;
+    headers: [string, string][];
+    body: Uint8Array;
+  }
+
+  /** Returns the body of the reply. The promise lacks `cancel` if the call has completed immediately. */
+  export function invoke(workload: string, key: string, method: string, subject: string, options: Options, body: string | Uint8Array): Promise<Uint8Array> & { cancel?(): void };
+}
+
 declare module "shardloom:shard/text@0.1.0" {
   export function encode(text: string): Uint8Array;
   export function decode(bytes: Uint8Array): string | null;

@@ -53,6 +53,39 @@ test("calls reject with the client's errors", async () => {
   await assert.rejects(respond(() => object("rooms", "b").say().catch(() => {})), /add world\.answersOf\("rooms", "b", "say"/);
 });
 
+test("a call that could reach another object or user is not sent", async () => {
+  await respond(async () => {
+    await assert.rejects(object("rooms", "\ud800").say(), /the key is not valid Unicode/);
+    await assert.rejects(object("rooms", NaN).say(), /the key must be a string/);
+    await assert.rejects(object("rooms", "a", { subject: "\ud800" }).say(), /the subject is not valid Unicode/);
+    await assert.rejects(object("rooms", "a").say.with({ idempotencykey: "1" })(), /unknown option "idempotencykey"/);
+    await assert.rejects(object("rooms", "a", { signal: AbortSignal.abort() }).say(), { name: "AbortError" });
+  });
+  assert.deepEqual(world.asked(), []);
+});
+
+test("calls that are not awaited are sent in order, unless they are aborted in the queue", async () => {
+  world.answersOf("rooms", "a", "say", "");
+  const numbers = Array.from({ length: 300 }, (_, number) => number);
+  await respond(async () => {
+    for (const number of numbers) object("rooms", "a").say(number);
+    const controller = new AbortController();
+    const aborted = object("rooms", "a", { signal: controller.signal }).say("aborted");
+    controller.abort();
+    await assert.rejects(aborted, { name: "AbortError" });
+  });
+  assert.deepEqual(world.asked().map(({ text }) => JSON.parse(text)[0]), numbers);
+});
+
+test("a gateway that only calls objects imports no HTTP client", async (t) => {
+  const project = realpathSync(mkdtempSync(join(tmpdir(), "shardloom-")));
+  t.after(() => rmSync(project, { recursive: true }));
+  const [handler, client] = [join(project, "handler.js"), join(SDK, "../client-javascript/gateway.js")];
+  writeFileSync(handler, `import { object } from ${JSON.stringify(client)}; export default { fetch: async () => Response.json(await object("a", "b").add(1)) };`);
+  const { imports } = await (await survey(handler, false)).bundle("built");
+  assert.deepEqual(imports.filter((name) => /objects|client/.test(name)), ["shardloom:shard/objects@0.1.0"]);
+});
+
 test("forward sends only the gateway's parameters", async () => {
   const socket = (request) => forward(request, "rooms", "..", { subject: "Zoë", params: { a: "b&c" } });
   assert.deepEqual((await respond(socket, { upgrade: "websocket" })).headers, [

@@ -24,6 +24,7 @@ const NAMES = {
   "wasi:config/store@0.2.0-rc.1": ["settings", ["get", "getAll"]],
   "wasi:keyvalue/store@0.2.0-draft2": ["keyvalue", ["open"]],
   "wasi:keyvalue/atomics@0.2.0-draft2": ["keyvalue", ["increment"]],
+  "shardloom:shard/objects@0.1.0": ["client", ["invoke"]],
   "wasi:http/client@0.3.0": ["client", ["send"]],
   "wasi:cli/exit@0.2.0": ["ending", ["exit"]],
   "wasi:random/random@0.3.0": ["random", ["getRandomBytes"]],

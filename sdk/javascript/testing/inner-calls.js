@@ -1,5 +1,10 @@
 // Answers a gateway's calls to objects with the replies of `world.answersOf`.
 
+import { bytesOf } from "../src/bytes.js";
+
+/** @import { Workloads } from "./questions.js" */
+/** @typedef {{ workload: string, key: string, method: string, body: Uint8Array, subject: string }} InnerCall */
+
 export const INNER_HOST = "shardloom.internal";
 
 /** The status of each error code that a test can supply. */
@@ -11,7 +16,7 @@ const CODES = /** @type {const} */ ({ invalid: "invalid", refused: "forbidden", 
  * Returns the mock response to a request for `INNER_HOST`, or undefined if the request is not a call.
  *
  * @param {{ url: URL, headers: [string, string][], body: Uint8Array }} request
- * @param {import("./questions.js").Workloads} workloads
+ * @param {Workloads} workloads
  * @param {string[] | undefined} grants Undefined allows every workload.
  */
 export function innerResponse({ url, headers, body }, workloads, grants) {
@@ -19,10 +24,27 @@ export function innerResponse({ url, headers, body }, workloads, grants) {
   if (subject === undefined) return problem("forbidden", `a request to ${INNER_HOST} needs the header shardloom-subject`);
   const [workload, keyInPath] = /^\/v1\/call\/([^/]+)\/(.*)$/.exec(url.pathname)?.slice(1).map(decodeURIComponent) ?? [];
   if (workload === undefined) return undefined;
-  if (grants?.includes(`invoke:${workload}`) === false) return problem("forbidden", `the gateway lacks the grant invoke:${workload}`);
   const key = keyInPath || (url.searchParams.get("key") ?? "");
   const method = url.searchParams.get("method") ?? "";
-  const answer = workloads.answerTo({ workload, key, method, body, subject: decodeURIComponent(subject) });
+  return responseTo({ workload, key, method, body, subject: decodeURIComponent(subject) }, workloads, grants);
+}
+
+/**
+ * Implements `invoke` of `shardloom:shard/objects`.
+ *
+ * @type {(call: InnerCall, workloads: Workloads, grants: string[] | undefined) => Promise<Uint8Array>}
+ */
+export async function invokeMock(call, workloads, grants) {
+  const response = responseTo({ ...call, body: bytesOf(call.body) }, workloads, grants);
+  if ("body" in response) return response.body;
+  const payload = { status: response.status, headers: Object.entries(response.headers), body: bytesOf(JSON.stringify(response.json)) };
+  throw Object.assign(new Error("the call failed (see error.payload)"), { payload });
+}
+
+/** @type {(call: InnerCall, workloads: Workloads, grants: string[] | undefined) => { body: Uint8Array } | ReturnType<typeof problem>} */
+function responseTo(call, workloads, grants) {
+  if (grants?.includes(`invoke:${call.workload}`) === false) return problem("forbidden", `the gateway lacks the grant invoke:${call.workload}`);
+  const answer = workloads.answerTo(call);
   if (answer.error === undefined) return { body: answer };
   return problem(answer.code ?? CODES[/** @type {keyof typeof CODES} */ (answer.error)], answer.words);
 }

@@ -21,6 +21,7 @@ import { Clock } from "./clock.js";
 import { current } from "./current.js";
 import { asGuest } from "./guest.js";
 import { Hosts } from "./hosts.js";
+import { invokeMock } from "./inner-calls.js";
 import { Fields, Request, incoming, outgoing } from "./http.js";
 import { testObject } from "./object.js";
 import { Declined, ask, rows, text } from "./pipe.js";
@@ -103,7 +104,11 @@ class World {
       open: (name) => new Bucket(name, () => this.full, () => this.underWay?.isClosed),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
     };
-    this.client = { send: (request) => this.hosts.send(request, this.underWay.clock, this.underWay.isAsked ? [] : this.grants) };
+    const grants = () => (this.underWay.isAsked ? [] : this.grants);
+    this.client = {
+      send: (request) => this.hosts.send(request, this.underWay.clock, grants()),
+      invoke: (workload, key, method, subject, _options, body) => invokeMock({ workload, key, method, body, subject }, this.workloads, grants()),
+    };
     // What follows is for the test to see.
     this.ending = { exit: () => {} };
     this.random = {

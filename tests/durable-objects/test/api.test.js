@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { describe, it } from "node:test";
 import { brotliCompressSync, brotliDecompressSync, gunzipSync, gzipSync } from "node:zlib";
 
+import { until } from "../../page/nodes.js";
 import { Comparison } from "../comparison.js";
 
 async function join(endpoint, path, options) {
@@ -36,6 +37,17 @@ describe("cloudflare:workers", () => {
     }
     return transcript;
   }));
+
+  it("passes on an object's compressed response", () => comparison.check(async (endpoint) => {
+    const { headers, bytes } = await endpoint.request("/gzip?mode=manual", { headers: { "accept-encoding": "gzip" } });
+    return { coding: headers["content-encoding"], text: `${gunzipSync(bytes)}` };
+  }));
+
+  it("finishes stub calls that the Worker has not awaited", async () => {
+    const { endpoint } = comparison.deployment;
+    assert.equal((await endpoint.request("/unawaited")).status, 202);
+    await until("the second call", async () => (await endpoint.json("/history")).includes("second"));
+  });
 
   it("names each unsupported API", async () => {
     for (const [label, error] of Object.entries(await comparison.deployment.endpoint.json("/unsupported"))) assert.ok(`${error}`.includes(label), `${label}: ${error}`);

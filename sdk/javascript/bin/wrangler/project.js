@@ -112,11 +112,14 @@ export function generateProject(root, output, flagConfig = {}) {
 
   const objects = join(output, "objects");
   const gateway = { assets: assets && relativePath(output, assets.directory), fallback: assets?.fallback, workloads: classes.length > 0 ? ["objects"] : [] };
+  // Both workloads bundle `fetch` even if only one uses it, because a node rejects an HTTP grant without that import.
+  const fetchLines = overrides.table("deploy").strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : [];
   const files = {
     [MANIFEST_FILE]: manifestFile(output),
     "shardloom.toml": projectFile({ name, deploy: options.gateway, gateway }),
     "handler.js": handlerFile([
       'import { serveWorker } from "shardloom-cloudflare/worker/index.js";',
+      ...fetchLines,
       `import worker from ${JSON.stringify(relativePath(output, main))};`,
       "export const handler = serveWorker(worker);",
     ]),
@@ -124,8 +127,7 @@ export function generateProject(root, output, flagConfig = {}) {
     "objects/shardloom.toml": projectFile({ name: workload, deploy: options.objects }),
     "objects/handler.js": handlerFile([
       'import { serveObjects } from "shardloom-cloudflare/object/index.js";',
-      // Bundle `fetch` even if only the Worker uses it, because a node rejects an HTTP grant without that import.
-      ...(overrides.table("deploy").strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : []),
+      ...fetchLines,
       `import { ${classes.join(", ")} } from ${JSON.stringify(relativePath(objects, main))};`,
       `export const handler = serveObjects({ ${classes.join(", ")} });`,
     ]),

@@ -1,6 +1,6 @@
 // Timeouts and requests that outlive a method of a class with `background: true`. See `docs/design/classes.md`.
 
-import { CallSeries, whenIdle } from "../call.js";
+import { CallSeries, isIdle, whenIdle } from "../call.js";
 import { controlClocks, elapsed } from "../clock.js";
 import { log } from "../log.js";
 import { RequestQueue } from "../request-queue.js";
@@ -52,7 +52,7 @@ export class Background {
     const running = work();
     if (running instanceof Promise) this.#arm();
     const result = await running;
-    await whenIdle();
+    if (!isIdle()) await whenIdle();
     if (RequestQueue.isBusy(call)) await this.#finishWork(call);
     else this.#park(call);
     if (this.#parked.size > TIMEOUTS_MAX) throw new RangeError(`an object can have ${TIMEOUTS_MAX} pending timeouts: clear those that it does not need, or use timers`);

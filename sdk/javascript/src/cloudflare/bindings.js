@@ -35,7 +35,7 @@ const settingNames = () => settings().map(([name]) => name).filter((name) => nam
 
 /** The bindings, followed by the configuration values and secrets. Those are read on demand, because the build has none. */
 export const env = new Proxy(bindings, {
-  get: (_, name) => read(name),
+  get: (_, name) => bindings[/** @type {string} */ (name)] ?? read(name),
   set: (_, name, value) => Reflect.set(bindings, name, value),
   has: (_, name) => read(name) !== undefined,
   ownKeys: () => [...new Set([...Reflect.ownKeys(bindings), ...settingNames()])],

@@ -1,28 +1,52 @@
 // The Worker request that the running code belongs to. Code in an object has none.
 
-import { currentCall } from "../call.js";
+import { currentCall, whenIdle } from "../call.js";
 import { report } from "../mistake.js";
 
-/**
- * @typedef {object} RequestScope
- * @property {string} url
- * @property {boolean} isUpgrade
- * @property {(task: unknown) => void} waitUntil
- * @property {(key: string, method: string, message: Uint8Array) => Promise<Uint8Array>} callObject
- */
+/** @typedef {import("../call.js").Call & { requestScope?: RequestScope }} ScopedCall */
 
-/** @type {WeakMap<object, RequestScope>} */
-const scopes = new WeakMap();
+export class RequestScope {
+  /** The number of stub calls that have not finished. */
+  #stubCalls = 0;
+  #hasResponded = false;
+  /** @type {((value?: unknown) => void) | undefined} */
+  #onLastCall;
 
-/** @param {RequestScope} scope */
-export function enterScope(scope) {
-  scopes.set(/** @type {object} */ (currentCall()), scope);
+  /**
+   * Becomes the scope of the running call.
+   *
+   * @param {import("../web/request.js").Request} request
+   * @param {boolean} isUpgrade
+   * @param {(task: unknown) => void} waitUntil
+   */
+  constructor(request, isUpgrade, waitUntil) {
+    this.request = request;
+    this.isUpgrade = isUpgrade;
+    this.waitUntil = waitUntil;
+    /** @type {ScopedCall} */ (currentCall()).requestScope = this;
+  }
+
+  beginStubCall() {
+    if (this.#stubCalls++ === 0 && this.#hasResponded) this.#waitForStubCalls();
+  }
+
+  endStubCall() {
+    if (--this.#stubCalls === 0) this.#onLastCall?.();
+  }
+
+  /** Records that the handler has returned. A stub call that it has not awaited would otherwise be cancelled. */
+  noteResponse() {
+    this.#hasResponded = true;
+    if (this.#stubCalls > 0) this.#waitForStubCalls();
+  }
+
+  #waitForStubCalls() {
+    // The continuation of the last call may start another.
+    this.waitUntil(new Promise((resolve) => (this.#onLastCall = resolve)).then(whenIdle));
+  }
 }
 
-export function requestScope() {
-  const call = currentCall();
-  return call && scopes.get(call);
-}
+export const requestScope = () => /** @type {ScopedCall | undefined} */ (currentCall())?.requestScope;
 
 /**
  * Extends a Worker's request. An object's timeouts and requests continue anyway.

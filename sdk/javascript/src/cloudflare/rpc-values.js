@@ -1,12 +1,11 @@
 // The arguments and results of RPC. Besides cloneable data, each can be a `Request`, `Response` or `Headers`.
 
-import { encode } from "../utf8.js";
 import { Headers, headersOfPairs, pairsOfHeaders } from "../web/headers.js";
 import { Request, cfOf } from "../web/request.js";
 import { Response } from "../web/response.js";
 import { isJsonPrimitive } from "./serialization.js";
 import { unsupported } from "./unsupported.js";
-import { encodeMessage, readBody } from "./wire.js";
+import { encodeMessage, takeBody } from "./wire.js";
 
 /** @typedef {{ index: number, type: string, url?: string, body?: Uint8Array | null, headers: [string, string][] }} HttpValue */
 
@@ -16,7 +15,7 @@ const isHttpValue = (value) => value instanceof Request || value instanceof Resp
 /** @param {Request | Response | Headers} value */
 async function describe(value) {
   if (value instanceof Headers) return { type: "Headers", headers: pairsOfHeaders(value) };
-  const message = { headers: pairsOfHeaders(value.headers), body: await readBody(value) };
+  const message = { headers: pairsOfHeaders(value.headers), body: await takeBody(value) };
   if (value instanceof Request) return { ...message, type: "Request", url: value.url, method: value.method, cf: cfOf(value) };
   if (value.status === 101) throw unsupported("WebSockets over RPC", "use the stub's fetch");
   return { ...message, type: "Response", status: value.status, statusText: value.statusText };
@@ -33,17 +32,31 @@ async function extractHttpValues(given) {
 /**
  * Encodes a message with RPC values. Unless there are bodies to read, it copies them before it returns.
  *
- * @param {{ values: unknown[] } & Record<string, unknown>} head Its other fields must be JSON.
+ * @param {{ values: unknown[] } & Record<string, unknown>} head
  */
-export function encodeValues(head) {
-  const { values } = head;
-  if (values.every(isJsonPrimitive)) return encode(JSON.stringify(head));
-  if (!values.some(isHttpValue)) return encodeMessage(head);
-  return extractHttpValues(values).then((extracted) => encodeMessage({ ...head, ...extracted }));
+function encodeValues(head) {
+  if (!head.values.some(isHttpValue)) return encodeMessage(head);
+  return extractHttpValues(head.values).then((extracted) => encodeMessage({ ...head, ...extracted }));
+}
+
+/**
+ * Most calls have only primitives, and a template costs a fraction of serializing the head.
+ *
+ * @param {string | undefined} name The object's.
+ * @param {string} member
+ * @param {unknown[] | undefined} args Undefined to read a property.
+ */
+export function encodeCall(name, member, args) {
+  if (args === undefined || !args.every(isJsonPrimitive)) return encodeValues({ name, member, isCall: args !== undefined, values: args ?? [] });
+  const nameField = name === undefined ? "" : `"name":${JSON.stringify(name)},`;
+  return `{${nameField}"member":${JSON.stringify(member)},"isCall":true,"values":${args.length === 0 ? "[]" : JSON.stringify(args)}}`;
 }
 
 /** @param {unknown} result */
-export const encodeResult = (result) => encodeValues({ values: result === undefined ? [] : [result] });
+export function encodeResult(result) {
+  if (result === undefined) return '{"values":[]}';
+  return isJsonPrimitive(result) ? `{"values":[${JSON.stringify(result)}]}` : encodeValues({ values: [result] });
+}
 
 /** @param {{ values: unknown[], http?: HttpValue[] }} head */
 export function valuesOf({ values, http }) {

@@ -1,120 +1,103 @@
-// The stub of an object: `fetch` and RPC.
+// The stub of an object, and its RPC.
 
 /// <reference lib="esnext.disposable" />
 
-import { Request } from "../web/request.js";
-import { isObject } from "../web/webidl.js";
+import { Channel } from "./channel.js";
 import { keyOf } from "./id.js";
-import { requestScope } from "./request-scope.js";
-import { encodeValues, valuesOf } from "./rpc-values.js";
-import { fetchObject, headOf } from "./stub-fetch.js";
+import { encodeCall, valuesOf } from "./rpc-values.js";
+import { fetchObject } from "./stub-fetch.js";
 import { unsupported, unsupportedFunction } from "./unsupported.js";
-import { isUpgrade, upgradeResponse } from "./upgrade.js";
-import { ForwardedSocket } from "./websocket.js";
-import { decodeMessage } from "./wire.js";
-
-/** @import { DurableObjectId } from "./id.js" */
 
 const ignore = () => {};
 
-function expectScope() {
-  const scope = requestScope();
-  if (scope === undefined) throw unsupported("calls between Durable Objects", "call each object from the Worker's fetch handler");
-  return scope;
+/** @param {import("./wire.js").Message} reply */
+function resultOf({ head }) {
+  const value = valuesOf(head)[0];
+  // Callers may declare the result with `using`.
+  if (typeof value === "object" && value !== null) Object.defineProperty(value, Symbol.dispose, { value: ignore, configurable: true, writable: true });
+  return value;
 }
-
-/** Sends the calls of one stub, in the order in which they were made. */
-class Channel {
-  #id;
-  /** @type {Promise<void> | undefined} */
-  #previous;
-
-  /** @param {DurableObjectId} id */
-  constructor(id) {
-    this.#id = id;
-  }
-
-  /**
-   * @param {unknown} input
-   * @param {Record<string, unknown>} [init]
-   */
-  async fetch(input, init) {
-    const request = input instanceof Request && init === undefined ? input : new Request(input, init);
-    const head = headOf(request, this.#id.name);
-    if (isUpgrade(request)) {
-      if (!expectScope().isUpgrade) throw unsupported("WebSockets from a Worker to an object", "forward a client's upgrade request");
-      return upgradeResponse({ status: 101, webSocket: new ForwardedSocket(keyOf(this.#id), head) });
-    }
-    return fetchObject(request, head, (message) => this.#send("fetch", message));
-  }
-
-  /**
-   * @param {string} member
-   * @param {unknown[] | null} args Null to read a property.
-   */
-  async invoke(member, args) {
-    const reply = await this.#send("rpc", encodeValues({ name: this.#id.name, member, isCall: args !== null, values: args ?? [] }));
-    const [value] = valuesOf(reply.head);
-    // Callers may declare the result with `using`.
-    if (isObject(value)) Object.defineProperty(value, Symbol.dispose, { value: ignore, configurable: true, writable: true });
-    return value;
-  }
-
-  /**
-   * @param {string} method
-   * @param {Uint8Array | Promise<Uint8Array>} message
-   */
-  async #send(method, message) {
-    const scope = expectScope();
-    const previous = this.#previous;
-    const sending = (async () => {
-      await previous;
-      return scope.callObject(keyOf(this.#id), method, await message);
-    })();
-    this.#previous = sending.then(ignore, ignore);
-    // Otherwise, a call that is not awaited would be cancelled with its request.
-    scope.waitUntil(this.#previous);
-    const reply = decodeMessage(await sending);
-    if (!("error" in reply.head)) return reply;
-    throw reply.head.error instanceof Error ? Object.assign(reply.head.error, { remote: true }) : reply.head.error;
-  }
-}
-
-const callOnResult = unsupportedFunction("RpcTarget, or other calls on the result of an RPC");
 
 /**
- * Returns a remote member or result, which can be awaited, called, or asked for a property.
+ * @param {Channel} channel
+ * @param {string} member
+ * @param {unknown[] | undefined} args Undefined to read a property.
+ */
+function invoke(channel, member, args) {
+  try {
+    return channel.send("rpc", encodeCall(channel.name, member, args), resultOf);
+  } catch (error) {
+    return Promise.reject(error);
+  }
+}
+
+/**
+ * Returns a member of a remote value. The value can be awaited, or asked for a property.
  *
  * @param {() => Promise<any>} read
- * @param {(args: unknown[]) => unknown} call
+ * @param {string | symbol} name
  * @returns {unknown}
  */
-function remote(read, call) {
-  return new Proxy(ignore, {
-    apply: (_target, _this, args) => call(args),
-    get(_, name) {
-      if (typeof name === "symbol") return name === Symbol.dispose ? ignore : undefined;
-      if (name === "then" || name === "catch" || name === "finally") {
-        return (/** @type {unknown[]} */ ...callbacks) => Reflect.apply(Promise.prototype[name], read(), callbacks);
-      }
-      return remote(async () => (await read())[name], callOnResult);
-    },
-  });
+function memberOf(read, name) {
+  if (typeof name === "symbol") return name === Symbol.dispose ? ignore : undefined;
+  if (name === "then" || name === "catch" || name === "finally") {
+    return (/** @type {unknown[]} */ ...callbacks) => Reflect.apply(Promise.prototype[name], read(), callbacks);
+  }
+  const readMember = async () => (await read())[name];
+  return new Proxy(callOnResult, { get: (_, inner) => memberOf(readMember, inner) });
+}
+
+const callOnResult = () => {
+  throw unsupported("RpcTarget, or other calls on the result of an RPC");
+};
+
+/** The prototype of a call's result. That is a real promise, because `await` costs much more with a proxy. */
+const RESULT_PROTOTYPE = {
+  __proto__: new Proxy({}, { get: (_, name, result) => memberOf(() => result, name) }),
+  [Symbol.toStringTag]: "RpcPromise",
+  constructor: Promise,
+  then: Promise.prototype.then,
+  catch: Promise.prototype.catch,
+  finally: Promise.prototype.finally,
+};
+
+/** The proxy handler of a method or property of an object. */
+class MemberHandler {
+  /**
+   * @param {Channel} channel
+   * @param {string} member
+   */
+  constructor(channel, member) {
+    this.channel = channel;
+    this.member = member;
+  }
+
+  /** @type {(target: unknown, receiver: unknown, args: unknown[]) => unknown} */
+  apply(_target, _receiver, args) {
+    return Object.setPrototypeOf(invoke(this.channel, this.member, args), RESULT_PROTOTYPE);
+  }
+
+  /** @type {(target: unknown, name: string | symbol) => unknown} */
+  get(_target, name) {
+    return memberOf(() => invoke(this.channel, this.member, undefined), name);
+  }
+}
+
+/** The proxy handler of a stub. */
+class StubHandler extends Channel {
+  /** @type {(target: object, member: string | symbol) => unknown} */
+  get(target, member) {
+    if (typeof member === "symbol" || member in target) return Reflect.get(target, member);
+    return member === "fetch" ? fetchObject.bind(undefined, this) : new Proxy(ignore, new MemberHandler(this, member));
+  }
 }
 
 const STUB_PROTOTYPE = { [Symbol.toStringTag]: "DurableObject", then: undefined, toJSON: undefined, connect: unsupportedFunction("connect() on a stub") };
 
-/** @param {DurableObjectId} id */
+/** @param {import("./id.js").DurableObjectId} id */
 export function createStub(id) {
-  const channel = new Channel(id);
-  return new Proxy({ __proto__: STUB_PROTOTYPE, id, name: id.name }, {
-    get(target, member) {
-      if (typeof member === "symbol" || member in target) return Reflect.get(target, member);
-      if (member === "fetch") return channel.fetch.bind(channel);
-      return remote(() => channel.invoke(member, null), (args) => {
-        const result = channel.invoke(member, args);
-        return remote(() => result, callOnResult);
-      });
-    },
-  });
+  const target = Object.create(STUB_PROTOTYPE);
+  target.id = id;
+  target.name = id.name;
+  return new Proxy(target, new StubHandler(keyOf(id), id.name));
 }

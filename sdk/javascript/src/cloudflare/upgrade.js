@@ -1,9 +1,10 @@
 // WebSocket handshakes. The standard `Response` has neither the status 101 nor `webSocket`.
 
+import { firstValue } from "../header-pairs.js";
 import { Response } from "../web/response.js";
 
-/** @param {import("../web/request.js").Request} request */
-export const isUpgrade = (request) => request.headers.get("upgrade")?.toLowerCase() === "websocket";
+/** @param {[string, string][]} headers Those of a request. */
+export const isUpgrade = (headers) => firstValue(headers, "upgrade")?.toLowerCase() === "websocket";
 
 /** @param {{ status?: unknown, headers?: unknown, webSocket: unknown }} init */
 export function upgradeResponse({ status, headers, webSocket }) {

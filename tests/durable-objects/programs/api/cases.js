@@ -3,7 +3,7 @@
 import { env as importedEnv } from "cloudflare:workers";
 
 import { VALUES, describe } from "../values.js";
-import { SCRIPTS, outcomeOf, sleep } from "./probe.js";
+import { GZIP_TEXT, SCRIPTS, outcomeOf, sleep } from "./probe.js";
 
 /* global HTMLRewriter, WebSocketPair */
 
@@ -45,6 +45,31 @@ const failBlocking = inObject((ctx) => ctx.blockConcurrencyWhile(async () => {
   throw new RangeError("broken");
 }));
 
+/** Each wraps a value in one level of a kind of container. */
+const CONTAINERS = [
+  [(inner) => [inner], (outer) => outer[0]],
+  [(inner) => ({ inner }), (outer) => outer.inner],
+  [(inner) => ({ $: inner }), (outer) => outer.$],
+  [(inner) => new Map([[1, inner]]), (outer) => outer.get(1)],
+  [(inner) => new Set([inner]), (outer) => [...outer][0]],
+];
+
+/** Returns a case that writes deep values. Above 500 levels the stack may not suffice, but what is written must be readable. */
+const deepValues = (write) => async (...context) => {
+  const outcomes = [];
+  for (const [wrap, unwrap] of CONTAINERS) {
+    for (const depth of [500, 700, 850, 1000, 20_000]) {
+      let value = "core";
+      for (let level = 0; level < depth; level++) value = wrap(value);
+      const read = await write(value, ...context).catch((error) => (depth > 500 && error.name === "RangeError" ? undefined : Promise.reject(error)));
+      let copy = read === undefined ? value : read();
+      for (let level = 0; level < depth; level++) copy = unwrap(copy);
+      outcomes.push(copy);
+    }
+  }
+  return outcomes;
+};
+
 export const CASES = {
   variables: (_, env) => [env.GREETING, importedEnv.LIMITS, env.ABSENT, Object.keys(env).sort()],
   "variables in an object": inObject((_, env) => [env.GREETING, env.LIMITS]),
@@ -81,6 +106,14 @@ export const CASES = {
     (stub) => stub.fetch("https://object/", { signal: AbortSignal.abort() }).catch(nameOf),
     (stub) => stub.fetch("https://object/slow", { signal: AbortSignal.timeout(1) }).catch(nameOf),
   ),
+  "compressed responses": steps(...["automatic", "manual"].map((mode) => async (stub) => {
+    const response = await stub.fetch(`https://object/gzip?mode=${mode}`);
+    return [response.headers.get("content-encoding"), (await response.text()) === GZIP_TEXT];
+  })),
+  "call order after failures": async (stub) => {
+    await Promise.all([() => stub.echo(1), () => stub.fail(), () => stub.echo(Symbol("uncloneable")), () => stub.echo(2), () => stub.echo(3)].map(outcomeOf));
+    return stub.history;
+  },
   "cf of a request": async (stub) => (await stub.fetch(new Request("https://object/describe", { cf: { user: "ada" } }).clone())).json(),
   "process.env": () => [process.env.GREETING, JSON.parse(process.env.LIMITS)],
   getAll: steps(() => new Headers([["set-cookie", "a"], ["set-cookie", "b"]]).getAll("Set-Cookie"), () => new Headers().getAll("other")),
@@ -133,6 +166,8 @@ export const CASES = {
     for (const shift of [0, 1]) lengths.forEach((length, index) => kv.put(`${(index + shift) % 60}`, "x".repeat(length)));
     return lengths.map((_, index) => kv.get(`${index}`).length);
   }),
+  "deep arguments and results": deepValues(async (value, stub) => stub.echo(value).then((copy) => () => copy)),
+  "deep stored values": inObject(deepValues((value, { storage }) => storage.put("deep", value).then(() => () => storage.kv.get("deep")))),
   "alarm retries": steps(inObject(({ storage }) => storage.setAlarm(1)), eventually(inObject(({ storage: { kv } }) => kv.get("runs")?.length === 3 && kv.get("runs")))),
   "alarm without a handler": async (_, env) => (await env.Legacy.getByName("a").fetch("http://object/")).json(),
 

@@ -14,6 +14,15 @@ export async function outcomeOf(run) {
 
 export const sleep = (milliseconds) => new Promise((resolve) => setTimeout(resolve, milliseconds));
 
+/** Its compressed form takes several reads. */
+export const GZIP_TEXT = Array.from({ length: 3000 }, (_, index) => (index * 2654435761) % 1e9).join();
+
+function gzipResponse(encodeBody) {
+  const plain = new Response(GZIP_TEXT).body;
+  const body = encodeBody === "manual" ? plain.pipeThrough(new CompressionStream("gzip")) : plain;
+  return new Response(body, { headers: { "content-encoding": "gzip" }, encodeBody });
+}
+
 export class Legacy {
   constructor(state) {
     this.state = state;
@@ -68,6 +77,7 @@ export class Probe extends DurableObject {
     const { pathname, searchParams } = new URL(request.url);
     if (pathname === "/redirect") return new Response(null, { status: Number(searchParams.get("status")), headers: { location: searchParams.get("to") ?? request.url } });
     if (pathname === "/describe") return Response.json([request.method, await request.text(), request.headers.get("authorization"), request.cf?.user, request.redirect]);
+    if (pathname === "/gzip") return gzipResponse(searchParams.get("mode"));
     if (pathname === "/slow") await sleep(1000);
     const headers = [["set-cookie", "a=1"], ["set-cookie", "b=2"], ["x-seen", `${request.method} ${request.url} ${[...request.headers.keys()].includes("x-given")}`]];
     return new Response(request.body, { status: 418, statusText: "Teapot", headers });

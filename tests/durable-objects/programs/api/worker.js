@@ -12,7 +12,13 @@ export default class extends WorkerEntrypoint {
   async fetch(request) {
     const [, route, name] = new URL(request.url).pathname.split("/");
     if (route === "throw") throw new Error("thrown by the Worker");
-    if (route === "redirect") return this.env.Probe.getByName(route).fetch(request);
+    if (route === "redirect" || route === "gzip") return this.env.Probe.getByName(route).fetch(request);
+    if (route === "history") return Response.json(await this.env.Probe.getByName("unawaited").history);
+    if (route === "unawaited") {
+      const stub = this.env.Probe.getByName(route);
+      stub.echo("first").then(() => stub.echo("second"));
+      return new Response(null, { status: 202 });
+    }
     if (route === "encoded") return new Response(await request.bytes(), { headers: { "content-encoding": name }, encodeBody: request.headers.get("x-encode") });
     if (route === "room") {
       const headers = new Headers(request.headers);

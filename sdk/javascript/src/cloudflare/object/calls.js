@@ -2,34 +2,41 @@
 
 import { log } from "../../log.js";
 import { report } from "../../mistake.js";
-import { headersOfPairs, pairsOfHeaders } from "../../web/headers.js";
-import { Request } from "../../web/request.js";
+import { pairsOfHeaders } from "../../web/headers.js";
+import { requestOfParts } from "../../web/request.js";
 import { Response } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
 import { encodeResult, valuesOf } from "../rpc-values.js";
-import { encodeMessage, readBody } from "../wire.js";
+import { encodeHttpMessage, encodeMessage, takeBody } from "../wire.js";
 
-/** @import { RequestHead } from "../wire.js" */
+/** @import { Message, Payload, RequestHead } from "../wire.js" */
 /** @import { Instance, Session } from "./session.js" */
 
 const RESERVED = new Set(["alarm", "constructor", "dup", "webSocketClose", "webSocketError", "webSocketMessage"]);
 
-/** @type {(instance: Instance, head: RequestHead, body: Uint8Array | null) => Promise<Response>} */
-export async function fetchFrom(instance, { url, method, headers, cf }, body) {
+/** @type {(instance: Instance, head: RequestHead, body: Uint8Array | null) => unknown} */
+export function fetchFrom(instance, { url, method, headers, cf }, body) {
   if (typeof instance.fetch !== "function") throw new Error("Handler does not export a fetch() function.");
-  const response = await instance.fetch(new Request(url, { method, headers: headersOfPairs(headers), body, cf, redirect: "manual" }));
-  if (!(response instanceof Response)) throw new TypeError("Incorrect type for Promise: the Promise did not resolve to 'Response'.");
-  return response;
+  return instance.fetch(requestOfParts(url, method, headers, body, "manual", cf));
+}
+
+/** @param {unknown} result */
+export function expectResponse(result) {
+  if (result instanceof Response) return result;
+  throw new TypeError("Incorrect type for Promise: the Promise did not resolve to 'Response'.");
 }
 
 /** @param {Response} response */
-async function encodeResponse(response) {
-  const { status, statusText, headers } = response;
+function encodeResponse(response) {
+  const { status, statusText } = response;
   if (status === 101) throw new TypeError('Worker tried to return a WebSocket in a response to a request which did not contain the header "Upgrade: websocket".');
-  if (headers.get("content-type")?.startsWith("text/event-stream")) {
+  const head = { status, statusText, headers: pairsOfHeaders(response.headers) };
+  const body = takeBody(response);
+  if (!(body instanceof Promise)) return encodeHttpMessage(head, body);
+  if (response.headers.get("content-type")?.startsWith("text/event-stream")) {
     log.warn?.("Shardloom does not support streaming responses from an object: it is blocked, and sends nothing, until the stream ends");
   }
-  return encodeMessage({ status, statusText, headers: pairsOfHeaders(headers) }, await readBody(response));
+  return body.then((bytes) => encodeHttpMessage(head, bytes));
 }
 
 /** @type {(instance: Instance, call: { member: string, isCall: boolean }, args: unknown[]) => unknown} */
@@ -58,12 +65,12 @@ function encodeError(error) {
   }
 }
 
-/** @type {(session: Session, method: string, message: { head: any, body: Uint8Array | null }) => Promise<Uint8Array>} */
+/** @type {(session: Session, method: string, message: Message) => Promise<Payload>} */
 export async function answerCall(session, method, { head, body }) {
   const instance = session.readyInstance(head.name) ?? (await session.instance());
   try {
-    if (method === "fetch") return await encodeResponse(await fetchFrom(instance, head, body));
-    const reply = encodeResult(await invoke(instance, head, valuesOf(head)));
+    const result = await (method === "fetch" ? fetchFrom(instance, head, body) : invoke(instance, head, valuesOf(head)));
+    const reply = method === "fetch" ? encodeResponse(expectResponse(result)) : encodeResult(result);
     return reply instanceof Promise ? await reply : reply;
   } catch (error) {
     report("uncaught exception", error);

@@ -65,7 +65,7 @@ function messageOf({ hook, request }) {
   throw notAnEvent(`the method ${request.method} is for the Worker, and this body is not one of its messages`);
 }
 
-/** @type {(session: Session, invocation: Invocation, message: ReturnType<typeof messageOf>) => Promise<Uint8Array | void> | void} */
+/** @type {(session: Session, invocation: Invocation, message: ReturnType<typeof messageOf>) => Promise<import("../wire.js").Payload | void> | void} */
 function runEvent(session, invocation, message) {
   const { hook, request } = invocation;
   if (message !== undefined) return answerCall(session, request.method, message);

@@ -7,8 +7,8 @@ import { Blob } from "../../web/blob.js";
 import { MessageEvent } from "../../web/event-types.js";
 import { unsupported } from "../unsupported.js";
 import { CloseEvent, READY_STATES, closeReason, stateOf } from "../websocket.js";
-import { readBody } from "../wire.js";
-import { fetchFrom } from "./calls.js";
+import { takeBody } from "../wire.js";
+import { expectResponse, fetchFrom } from "./calls.js";
 
 /** @import { Invocation } from "../../class/invocation.js" */
 /** @import { WebSocket } from "../websocket.js" */
@@ -42,9 +42,9 @@ export async function onConnect(session, invocation) {
   const handshake = handshakeOf(invocation);
   const instance = session.readyInstance(handshake.name) ?? (await session.instance());
   try {
-    const response = await fetchFrom(instance, handshake, null);
+    const response = expectResponse(await fetchFrom(instance, handshake, null));
     if (response.status !== 101) {
-      const body = (await readBody(response)) ?? new Uint8Array();
+      const body = (await takeBody(response)) ?? new Uint8Array();
       return host.close(id, REJECTION_BASE + response.status, closeReason(body));
     }
     const socket = stateOf(Reflect.get(response, "webSocket")).peer;

@@ -20,7 +20,7 @@ export const assets = {
     const { pathname } = new URL(input instanceof Request ? input.url : `${input}`);
     const scope = requestScope();
     const isFallback = manifest.hasFallback && ["/", "/index.html"].includes(pathname);
-    if (scope && (isFallback || pathname === new URL(scope.url).pathname)) return new Response(null, { status: 404 });
+    if (scope && (isFallback || pathname === new URL(scope.request.url).pathname)) return new Response(null, { status: 404 });
     throw unsupported(`reading ${pathname} with ${manifest.assetsBinding}.fetch`, "redirect to the file, or import it");
   },
 };

@@ -1,0 +1,69 @@
+// A gateway's call to an object. The typed client and the stubs of Durable Objects are built on it.
+
+/// <reference path="./world.d.ts" />
+
+import * as host from "shardloom:shard/objects@0.1.0";
+
+import { currentCall } from "./call.js";
+import { RequestQueue } from "./request-queue.js";
+import { expectCall } from "./starting.js";
+
+export { decode } from "./utf8.js";
+
+/**
+ * @typedef {object} InnerCall
+ * @property {string} workload
+ * @property {string} key
+ * @property {string} method
+ * @property {string} subject
+ * @property {host.Options} options
+ * @property {string | Uint8Array} body
+ * @property {AbortSignal | undefined} [signal] Ends the wait. A call that has started may still commit.
+ */
+
+/** @type {host.Options} */
+export const PLAIN_CALL = { kind: "call", headers: [], parameters: [] };
+
+/**
+ * Returns the body of the object's reply. If the node reports a failure, rejects with an error that has it as its `payload`.
+ * Like a `fetch`, it waits in the running call's queue, and is cancelled when that call ends.
+ *
+ * @param {InnerCall} request
+ * @returns {Promise<Uint8Array>}
+ */
+export function callObject(request) {
+  expectCall("objects can be called");
+  const call = /** @type {import("./call.js").Call} */ (currentCall());
+  call.guard?.("fetch");
+  request.signal?.throwIfAborted();
+  const queue = RequestQueue.of(call);
+  if (!queue.isFull) return send(call, queue, request);
+  const waiting = queue.enqueue(request.signal, () => send(call, queue, request));
+  queue.unanswered.add(waiting);
+  return waiting.finally(() => queue.unanswered.delete(waiting));
+}
+
+/** @type {(call: import("./call.js").Call, queue: RequestQueue, request: InnerCall) => Promise<Uint8Array>} */
+async function send(call, queue, { workload, key, method, subject, options, body, signal }) {
+  const sending = host.invoke(workload, key, method, subject, options, body);
+  const cancel = () => sending.cancel?.();
+  const release = call.defer(cancel);
+  signal?.addEventListener("abort", cancel);
+  queue.begin();
+  queue.unanswered.add(sending);
+  try {
+    const reply = await call.wait(sending);
+    // The reply can arrive before the cancellation takes effect.
+    signal?.throwIfAborted();
+    return reply;
+  } catch (error) {
+    call.noteWait();
+    signal?.throwIfAborted();
+    throw error;
+  } finally {
+    release();
+    signal?.removeEventListener("abort", cancel);
+    queue.unanswered.delete(sending);
+    queue.end();
+  }
+}
