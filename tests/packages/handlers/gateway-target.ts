@@ -15,6 +15,10 @@ export default class Target extends Durable {
     return text;
   }
 
+  @call async sleep(milliseconds: number) {
+    await new Promise((resolve) => setTimeout(resolve, milliseconds));
+  }
+
   @call add() {
     const count = (this.state.get<number>("count") ?? 0) + 1;
     this.state.set("count", count);

@@ -11,7 +11,7 @@ import { requestId } from "hono/request-id";
 import { secureHeaders } from "hono/secure-headers";
 import { timeout } from "hono/timeout";
 
-import { forward, object } from "../../../sdk/client-javascript/gateway.js";
+import { forward, type GatewayObjectOptions, object } from "../../../sdk/client-javascript/gateway.js";
 import type Target from "./gateway-target.ts";
 
 // Reading it here defers the top-level code to each instance's start.
@@ -21,6 +21,10 @@ const app = new Hono();
 app.use(logger(), requestId(), secureHeaders(), cors(), etag(), timeout(5000), bodyLimit({ maxSize: 1000 }));
 app.post("/token", basicAuth({ username: "zoe", password: secret }), async (c) => c.text(await sign({ sub: "Zoë" }, secret, "HS256")));
 app.get("/anonymous", async (c) => c.json(await object<Target>("target", "a").identify()));
+app.get("/abandon", async (c) => {
+  const sleep = (key: string, options: GatewayObjectOptions) => object<Target>("target", key, options).sleep(3000).catch((error) => [error.name, error.code]);
+  return c.json(await Promise.all([sleep("aborted", { signal: AbortSignal.timeout(50) }), sleep("late", { timeout: 50 })]));
+});
 
 app.use(jwt({ secret, alg: "HS256" }));
 app.post("/add", async (c) => {

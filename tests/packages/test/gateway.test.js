@@ -53,6 +53,11 @@ describe("a Hono gateway", { timeout: 600_000 }, () => {
     for (let attempt = 0; attempt < 2; attempt++) assert.equal((await add("once", { "idempotency-key": "1" })).count, 1);
   });
 
+  it("stops waiting for a call at its signal or timeout", async () => {
+    const [[abortName], [, lateCode]] = await (await fetch(node.url("/w/front/abandon"))).json();
+    assert.deepEqual([abortName, lateCode], ["TimeoutError", "deadline-exceeded"]);
+  });
+
   it("forwards a socket to any key, without the client's parameters", async (t) => {
     for (const key of KEYS) {
       const socket = client.connectGateway("/w/front/socket", { params: { key, role: "admin" } });
