@@ -295,7 +295,9 @@ impl HandlerInstance {
         let result = self.run(request, deadline).await;
         // Release the state regardless of the result.
         let guest = self.store.data_mut();
-        guest.detach_database();
+        if let Some(database) = &mut guest.database {
+            database.release();
+        }
         into_output(result, guest.transaction.end())
     }
 

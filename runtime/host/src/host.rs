@@ -252,6 +252,13 @@ impl Host {
         self.0.sql_engine.get_or_try_init(|| Box::pin(self.load_sqlite())).await.cloned()
     }
 
+    /// Frees the SQLite of the instances that have not used it recently. Call this every few seconds.
+    pub fn close_idle_databases(&self) {
+        if let Some(engine) = self.0.sql_engine.get() {
+            engine.close_idle_connections();
+        }
+    }
+
     async fn load_sqlite(&self) -> Result<SqlEngine, CompileError> {
         let digest = Digest::compute(sql::MODULE);
         let fingerprint = self.0.engine_entry(EngineKind::SQLITE).fingerprint;

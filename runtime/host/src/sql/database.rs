@@ -9,10 +9,13 @@
 //!    both.
 
 use std::mem::replace;
+use std::sync::Arc;
+use std::time::Instant;
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
 use super::error::{ERROR, FULL};
+use super::idle::IdleSlot;
 use super::migrations::MigrationList;
 use super::sandbox::{DISCARD, DUMP, READ_ONLY};
 use super::{Migration, ResultSet, SqlEngine, SqlError, SqlResult, Statement};
@@ -29,15 +32,24 @@ pub(crate) struct Database {
     pub(super) is_loading_dump: bool,
     /// Created by the first statement, and absent while one runs.
     connection: Option<Box<Connection>>,
+    /// Holds the connection instead after [`Database::release`].
+    idle: Arc<IdleSlot<Box<Connection>>>,
 }
 
 impl Database {
     pub(crate) fn new(engine: SqlEngine) -> Database {
-        Database { engine, migrations: MigrationList::default(), is_loading_dump: false, connection: None }
+        Database {
+            engine,
+            migrations: MigrationList::default(),
+            is_loading_dump: false,
+            connection: None,
+            idle: Arc::new(IdleSlot::new()),
+        }
     }
 
     pub(crate) fn set_migrations(&mut self, migrations: Vec<Migration>) {
         let previous = replace(&mut self.migrations, MigrationList::new(migrations));
+        self.connection = self.take_connection();
         if let Some(connection) = &mut self.connection {
             connection.is_migrated &= previous == self.migrations;
         }
@@ -56,8 +68,23 @@ impl Database {
         }
     }
 
+    /// Ends a call, and lets the host drop the connection before the next one.
+    pub(crate) fn release(&mut self) {
+        self.detach();
+        if let Some(connection) = self.connection.take() {
+            self.engine.idle.put(&self.idle, connection, Instant::now());
+        }
+    }
+
+    fn take_connection(&mut self) -> Option<Box<Connection>> {
+        self.connection.take().or_else(|| self.idle.take())
+    }
+
     pub(crate) fn memory_bytes(&self) -> u64 {
-        self.connection.as_ref().map_or(0, |connection| connection.sandbox.memory_bytes())
+        match &self.connection {
+            Some(connection) => connection.sandbox.memory_bytes(),
+            None => self.idle.inspect(|connection| connection.sandbox.memory_bytes()).unwrap_or(0),
+        }
     }
 
     /// Runs a statement, after any migrations that the object lacks.
@@ -113,7 +140,7 @@ impl Database {
 
     /// Takes the connection, attached to the call's file and migrated.
     async fn connect(&mut self, scope: &CallScope<'_>) -> SqlResult<Box<Connection>> {
-        let mut connection = match self.connection.take() {
+        let mut connection = match self.take_connection() {
             Some(connection) if connection.is_attached => connection,
             previous => match Connection::attach(previous, &self.engine, scope).await? {
                 Ok(connection) => connection,

@@ -2,9 +2,12 @@
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Instant;
 
 use wasmtime::{InstancePre, Linker, Module};
 
+use super::connection::Connection;
+use super::idle::IdleConnections;
 use super::migration_backoff::MigrationBackoff;
 use super::sandbox::{self, SandboxData};
 use crate::ticker::Ticker;
@@ -19,6 +22,7 @@ pub struct SqlEngine {
     pub(super) ticker: Arc<Ticker>,
     pub(super) stack_bytes: u64,
     pub(super) migration_backoff: Arc<MigrationBackoff>,
+    pub(super) idle: Arc<IdleConnections<Box<Connection>>>,
 }
 
 impl SqlEngine {
@@ -32,7 +36,12 @@ impl SqlEngine {
         let mut linker = Linker::new(module.engine());
         sandbox::link(&mut linker)?;
         let migration_backoff = Arc::new(MigrationBackoff::new());
-        Ok(SqlEngine { pre: linker.instantiate_pre(module)?, ticker, stack_bytes, migration_backoff })
+        let idle = Arc::new(IdleConnections::new());
+        Ok(SqlEngine { pre: linker.instantiate_pre(module)?, ticker, stack_bytes, migration_backoff, idle })
+    }
+
+    pub(crate) fn close_idle_connections(&self) {
+        self.idle.prune(Instant::now());
     }
 }
 

@@ -6,7 +6,8 @@
 //! - `engine`: the compiled module; `sandbox`: one instance of it; `parameters` and `results`: a statement's
 //!   input and output.
 //! - `database`: the SQL state of a guest's instance; `call_scope`: its current call; `connection`: reuse
-//!   between calls; `migrations`: the history of the schema; `migration_backoff`: failed attempts.
+//!   between calls; `idle`: its lifetime; `migrations`: the history of the schema; `migration_backoff`:
+//!   failed attempts.
 //! - `session`: access without a guest; `script`: an operator's scripts and dumps.
 
 mod call_scope;
@@ -15,6 +16,7 @@ mod database;
 mod engine;
 mod error;
 mod foreign_keys;
+mod idle;
 mod imports;
 mod lexer;
 mod migration_backoff;

@@ -230,6 +230,7 @@ impl ShardSlots {
     pub fn release_instances(&self, view: &View) {
         self.context.instances.prune(|workload| view.workloads.contains_key(workload));
         self.context.residents.prune(|workload| Some(Activation::of(view.workloads.get(workload)?)));
+        self.context.guests.host().close_idle_databases();
         self.context.cluster.flush_holds().request_flush();
     }
 

@@ -205,3 +205,19 @@ async fn rolled_back_rows_leave_no_trace_in_free_pages() {
     }
     runner.assert_stored("ada", SELECT, json!([["kept"]])).await;
 }
+
+#[tokio::test]
+async fn idle_instance_frees_its_sqlite_and_reopens_it() {
+    let mut runner = SqlRunner::new(&[SCHEMA]).await;
+    runner.call("ada", json!([insert("first")])).await;
+    let idle = runner.swap_instance(None).unwrap();
+    let bytes_with_sqlite = idle.memory_bytes();
+    for number in 0..20 {
+        runner.call(&number.to_string(), json!([insert("other")])).await;
+        runner.restart();
+    }
+    assert!(idle.memory_bytes() < bytes_with_sqlite);
+    runner.swap_instance(Some(idle));
+    runner.call("ada", json!([insert("second")])).await;
+    runner.assert_stored("ada", SELECT, json!([["first"], ["second"]])).await;
+}

@@ -52,6 +52,11 @@ impl SqlRunner {
         self.instance = None;
     }
 
+    /// Sets the instance aside, or resumes one. Without an instance, the next call creates one.
+    pub(super) fn swap_instance(&mut self, instance: Option<HandlerInstance>) -> Option<HandlerInstance> {
+        std::mem::replace(&mut self.instance, instance)
+    }
+
     /// Runs a call or query, and applies its writes.
     pub(super) async fn invoke(
         &mut self,
