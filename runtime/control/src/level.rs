@@ -28,6 +28,8 @@ pub const LEVEL_MIN: FormatLevel = FormatLevel(1);
 pub const LASTING_RULES: FormatLevel = FormatLevel(12);
 /// A restore of selected workloads keeps their old rows until it ends.
 pub const STAGED_RESTORES: FormatLevel = FormatLevel(12);
+/// A feed stores a frame once for several sockets.
+pub const SHARED_FRAMES: FormatLevel = FormatLevel(12);
 
 /// The maximum size of a value, and of one call's writes, before values could be split into parts.
 const UNDIVIDED_VALUE_BYTES_MAX: u32 = 48 << 10;

@@ -13,7 +13,7 @@ mod retention;
 mod tests;
 mod update;
 
-use shardloom_protocol::live::{FeedEntry, FeedEvent};
+use shardloom_protocol::live::{FeedEntry, FeedEvent, FrameRecipients};
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
@@ -42,7 +42,8 @@ const BROWSER_EVENTS: [&str; 2] = ["open", "error"];
 const TOPIC_ALLOWANCE_BYTES: usize = 256;
 
 impl Transaction {
-    /// Publishes an entry to the key's subscribers once the call commits.
+    /// Publishes an entry to the key's subscribers once the call commits. Consecutive equal frames for
+    /// different sockets share one entry.
     pub fn publish(&mut self, key: &str, entry: FeedEntry) -> Result<(), Rejection> {
         check_feed_key(key)?;
         match &entry {
@@ -61,6 +62,14 @@ impl Transaction {
             return Err(Rejection::TooLarge(message));
         }
         self.entries_bytes = bytes;
+        // Equal frames still count separately, because level 11 stores them so.
+        if let FeedEntry::Frame(FrameRecipients::One(socket), frame) = &entry
+            && let Some(FeedEntry::Frame(recipients, last_frame)) = self.entries.last_mut()
+            && last_frame == frame
+            && recipients.add(*socket)
+        {
+            return Ok(());
+        }
         self.entries.push(entry);
         Ok(())
     }

@@ -1,6 +1,7 @@
 //! Peer messages for queries, feeds and sockets. All of them need format level 9, and socket hooks need
 //! level 10.
 
+use std::collections::BTreeSet;
 use std::fmt;
 use std::num::ParseIntError;
 use std::str::FromStr;
@@ -105,6 +106,33 @@ pub enum FeedEntry {
 pub enum FrameRecipients {
     One(SocketId),
     AllExcept(Vec<SocketId>),
+    /// Needs format level 12.
+    Several(BTreeSet<SocketId>),
+}
+
+impl FrameRecipients {
+    /// Adds a socket to the recipients that are listed by ID. Returns false if that is not possible, or if
+    /// the socket is among them already.
+    pub fn add(&mut self, socket: SocketId) -> bool {
+        match self {
+            FrameRecipients::One(first) if *first != socket => {
+                *self = FrameRecipients::Several([*first, socket].into());
+                true
+            }
+            FrameRecipients::Several(sockets) => sockets.insert(socket),
+            FrameRecipients::One(_) | FrameRecipients::AllExcept(_) => false,
+        }
+    }
+
+    /// Returns an upper bound on the encoded size.
+    fn bytes(&self) -> usize {
+        FeedEntry::SOCKET_BYTES
+            * match self {
+                FrameRecipients::One(_) => 1,
+                FrameRecipients::AllExcept(sockets) => 1 + sockets.len(),
+                FrameRecipients::Several(sockets) => 1 + sockets.len(),
+            }
+    }
 }
 
 /// The code and reason with which a handler closes a socket.
@@ -312,10 +340,7 @@ impl FeedEntry {
                 FeedEntry::Event(event) => event.bytes(),
                 FeedEntry::Recheck(topic) => topic.len(),
                 FeedEntry::Closed(_) | FeedEntry::Connected(_) => FeedEntry::SOCKET_BYTES,
-                FeedEntry::Frame(FrameRecipients::One(_), frame) => FeedEntry::SOCKET_BYTES + frame.bytes(),
-                FeedEntry::Frame(FrameRecipients::AllExcept(sockets), frame) => {
-                    (1 + sockets.len()) * FeedEntry::SOCKET_BYTES + frame.bytes()
-                }
+                FeedEntry::Frame(recipients, frame) => recipients.bytes() + frame.bytes(),
                 FeedEntry::Close(_, frame) => FeedEntry::SOCKET_BYTES + frame.reason.len(),
             }
     }
@@ -343,10 +368,7 @@ impl FeedNotification {
             FeedNotification::Published(published) => published.bytes(),
             FeedNotification::Hint(ephemeral) => ephemeral.event.bytes(),
             FeedNotification::Removed => 0,
-            FeedNotification::EphemeralFrame(FrameRecipients::One(_), frame) => frame.event.bytes(),
-            FeedNotification::EphemeralFrame(FrameRecipients::AllExcept(sockets), frame) => {
-                sockets.len() * FeedEntry::SOCKET_BYTES + frame.event.bytes()
-            }
+            FeedNotification::EphemeralFrame(recipients, frame) => recipients.bytes() + frame.event.bytes(),
         }
     }
 }
@@ -401,6 +423,17 @@ mod tests {
         for event in [text, binary] {
             assert_eq!(postcard::from_bytes(&postcard::to_stdvec(&event).unwrap()), Ok(event));
         }
+    }
+
+    #[test]
+    fn recipients_keep_their_encoding() {
+        let sockets = [SocketId(1), SocketId(2)];
+        let recipients = [
+            FrameRecipients::One(sockets[0]),
+            FrameRecipients::AllExcept(sockets.into()),
+            FrameRecipients::Several(sockets.into()),
+        ];
+        assert_eq!(postcard::to_stdvec(&recipients).unwrap(), [0, 1, 1, 2, 1, 2, 2, 2, 1, 2]);
     }
 
     #[test]

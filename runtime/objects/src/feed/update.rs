@@ -1,7 +1,7 @@
 //! Computes the rows and notifications for a change to a feed.
 
 use bytes::Bytes;
-use shardloom_protocol::live::{EventId, FeedNotification, PublishedEntries};
+use shardloom_protocol::live::{EventId, FeedEntry, FeedNotification, FrameRecipients, PublishedEntries};
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use super::layout::{FeedHead, StoredCall, decode_entries, head_row};
@@ -10,6 +10,7 @@ use super::retention::{
 };
 use crate::messages::encode;
 use crate::state::{StateError, StateView, Write};
+use crate::transaction::stage_entries;
 
 /// A change to a feed. Entries are encoded as in the staged row.
 #[derive(Clone, Debug)]
@@ -24,6 +25,26 @@ pub enum FeedChange {
     Trim,
     /// Handles a run of the feed's timer.
     CleanUp(SubscriberPresence),
+}
+
+impl FeedChange {
+    /// Gives each recipient of a shared frame its own entry, for clusters at level 11.
+    pub fn without_shared_frames(mut self) -> Result<FeedChange, StateError> {
+        if let FeedChange::Publish(encoded) | FeedChange::PublishAndRemove(encoded) = &mut self {
+            let mut entries = Vec::new();
+            for entry in decode_entries(encoded)? {
+                match entry {
+                    FeedEntry::Frame(FrameRecipients::Several(sockets), frame) => {
+                        let copy_for = |socket| FeedEntry::Frame(FrameRecipients::One(socket), frame.clone());
+                        entries.extend(sockets.into_iter().map(copy_for));
+                    }
+                    entry => entries.push(entry),
+                }
+            }
+            *encoded = stage_entries(&entries).value.unwrap_or_default();
+        }
+        Ok(self)
+    }
 }
 
 /// The inputs of a change other than the rows.

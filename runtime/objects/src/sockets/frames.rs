@@ -35,6 +35,7 @@ impl FrameFilter {
             && match recipients {
                 FrameRecipients::One(socket) => *socket == self.socket,
                 FrameRecipients::AllExcept(sockets) => !sockets.contains(&self.socket),
+                FrameRecipients::Several(sockets) => sockets.contains(&self.socket),
             }
     }
 
@@ -53,6 +54,63 @@ impl FrameFilter {
                 Some(SocketOutput::Close(frame))
             }
             _ => None,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::feed::{FeedChange, decode_entries, take_staged};
+    use crate::limits::WriteLimits;
+    use crate::memory::MemoryState;
+    use crate::transaction::Transaction;
+
+    const SOCKETS: u128 = 3;
+
+    /// Returns the entries that a call stores for these sends, at level 12 and at level 11.
+    fn store(sends: &[(SocketId, FeedEvent)]) -> [Vec<FeedEntry>; 2] {
+        let limits = WriteLimits::from_workload(&Default::default());
+        let mut call = Transaction::new(Arc::new(MemoryState::default()), limits);
+        for (socket, frame) in sends {
+            call.send_frame("room", &socket.to_string(), frame.clone()).unwrap();
+        }
+        let change = take_staged(&mut call.into_writes()).unwrap();
+        [change.clone(), change.without_shared_frames().unwrap()].map(|change| match change {
+            FeedChange::Publish(encoded) => decode_entries(&encoded).unwrap(),
+            other => panic!("{other:?}"),
+        })
+    }
+
+    #[test]
+    fn broadcast_by_hand_is_stored_once() {
+        let sends = Vec::from_iter((0..20).map(|socket| (SocketId(socket), FeedEvent::text("", "hi"))));
+        let [shared, separate] = store(&sends);
+        assert_eq!(shared.len(), 1);
+        let own_entry = |(socket, frame)| FeedEntry::Frame(FrameRecipients::One(socket), frame);
+        assert_eq!(separate, Vec::from_iter(sends.into_iter().map(own_entry)));
+    }
+
+    /// Tries every sequence of four sends.
+    #[test]
+    fn each_socket_gets_its_frames_in_order() {
+        let frames = [FeedEvent::text("", "a"), FeedEvent::binary("", "a"), FeedEvent::text("", "b")];
+        let choices = SOCKETS * frames.len() as u128;
+        for sequence in 0..choices.pow(4) {
+            let sends = [0, 1, 2, 3].map(|position| {
+                let choice = sequence / choices.pow(position) % choices;
+                (SocketId(choice % SOCKETS), frames[(choice / SOCKETS) as usize].clone())
+            });
+            for entries in store(&sends) {
+                for socket in (0..SOCKETS).map(SocketId) {
+                    let mut filter = FrameFilter { socket, is_open: true };
+                    let received = entries.iter().filter_map(|entry| filter.apply(entry));
+                    let sent = sends.iter().filter(|(recipient, _)| *recipient == socket);
+                    assert!(received.eq(sent.map(|(_, frame)| SocketOutput::Frame(frame))), "{sends:?}");
+                }
+            }
         }
     }
 }

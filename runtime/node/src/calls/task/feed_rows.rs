@@ -1,5 +1,6 @@
 //! Writes a call's changes to its object's [feed](shardloom_objects::feed), and notifies the subscribers.
 
+use shardloom_control::level::SHARED_FRAMES;
 use shardloom_objects::feed::{self, FeedChange, FeedContext, FeedError, FeedUpdate};
 use shardloom_objects::parts::next_batch;
 use shardloom_protocol::live::{FeedNotification, ObjectName};
@@ -21,6 +22,8 @@ impl CallContext<'_> {
         &self,
         change: FeedChange,
     ) -> Result<FeedUpdate, ShardWriteError> {
+        let may_share_frames = self.services.cluster.view().format_level >= SHARED_FRAMES;
+        let change = if may_share_frames { change } else { change.without_shared_frames()? };
         let update = feed::update(AllRules, &*self.handle.view, self.feed_context(), change);
         let mut update = update.map_err(|error| match error {
             FeedError::Full => ShardWriteError::Busy(error.to_string()),
