@@ -221,6 +221,8 @@ pub(crate) struct Subscription {
     authorization: (SubscriptionBasis, Instant),
     /// The reason why reading stopped, which must be handled before any more events are read.
     pending_stop: Option<ReadOutcome>,
+    /// Whether the last update ended with the newest event, so that the next one must wait for a change.
+    is_caught_up: bool,
     /// The time at which the next heartbeat is due.
     next_heartbeat: Instant,
     /// Fires no later than the next heartbeat and the end of the authorization. It stays registered between
@@ -301,6 +303,7 @@ impl Subscription {
                 has_hooks,
                 authorization,
                 pending_stop: None,
+                is_caught_up: false,
                 next_heartbeat,
                 timer: Box::pin(sleep_until(next_heartbeat)),
                 drain: Box::pin(slot.server.drain_token().clone().cancelled_owned()),
@@ -341,6 +344,9 @@ impl Subscription {
     }
 
     async fn next(&mut self) -> SubscriptionUpdate {
+        if std::mem::take(&mut self.is_caught_up) {
+            self.wait().await;
+        }
         let (server, feed) = (Arc::clone(&self.request.server), Arc::clone(&self.feed));
         loop {
             self.alarm.register(&feed);
@@ -358,6 +364,7 @@ impl Subscription {
                 });
                 let cursor = self.subscriber.cursor();
                 self.progress.send_if_modified(|published| std::mem::replace(published, cursor) != cursor);
+                self.is_caught_up = stop == ReadOutcome::Wait && !events.is_empty();
                 match stop {
                     ReadOutcome::Wait => server.subscriptions.schedule_poll(&feed),
                     ReadOutcome::Full => {}

@@ -10,6 +10,7 @@
 
 mod calls;
 mod message;
+mod own_waker;
 mod reader;
 mod writer;
 
@@ -31,6 +32,7 @@ use tokio_util::sync::CancellationToken;
 use self::calls::{CallReply, MessageExecutor, QueuedMessage};
 pub(crate) use self::message::opening_message;
 use self::message::{CloseReason, Message};
+use self::own_waker::with_own_waker;
 use self::reader::{FrameReader, Incoming, ReadEnd};
 use self::writer::FrameWriter;
 use super::subscription::{StoredRequest, Subscription, SubscriptionUpdate};
@@ -101,7 +103,7 @@ pub(crate) async fn serve(
     let relay = async {
         let ((ping_sender, pings), (end_sender, read_end)) = (mpsc::channel(1), oneshot::channel());
         let read = async {
-            let end = read_messages(&mut reader, &request, queue, ping_sender).await;
+            let end = with_own_waker(pin!(read_messages(&mut reader, &request, queue, ping_sender))).await;
             let is_disconnected = end == ReadEnd::Disconnected;
             let _ = end_sender.send(end);
             // After a close frame, the connection's write timeout ends a writer that is stuck.
@@ -119,7 +121,7 @@ pub(crate) async fn serve(
         drop((reader, writer));
     };
     let execute = async {
-        let is_watched = executor.run(messages, reply_sender).await;
+        let is_watched = with_own_waker(pin!(executor.run(messages, reply_sender))).await;
         // Unregister only after the last call: from here on, the owner may detect the close by itself.
         drop(open);
         if is_watched {

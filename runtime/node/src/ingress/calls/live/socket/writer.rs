@@ -13,6 +13,9 @@ use super::message::{CloseReason, Message};
 /// memory that all subscribers share.
 const COPIED_BYTES_MAX: usize = 4 << 10;
 
+/// The size of the longest header without a mask.
+const HEADER_BYTES_MAX: usize = 10;
+
 /// The sending side of a connection. Dropping one of its futures can leave a partial frame.
 pub(super) struct FrameWriter<W>(W);
 
@@ -24,6 +27,7 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     pub(super) async fn send(&mut self, messages: impl IntoIterator<Item = Message>) -> io::Result<()> {
         let mut buffer = Vec::new();
         for Message { is_binary, data } in messages {
+            buffer.reserve(HEADER_BYTES_MAX + data.len().min(COPIED_BYTES_MAX));
             write_header(
                 &mut buffer,
                 OpCode::Data(if is_binary { Data::Binary } else { Data::Text }),
