@@ -55,7 +55,7 @@ pub fn pbkdf2(
     })
 }
 
-fn new_output(length: u32) -> Result<Vec<u8>> {
+pub(crate) fn new_output(length: u32) -> Result<Vec<u8>> {
     if length > DERIVED_BYTES_MAX {
         return Err(Error::Invalid(format!("cannot derive more than {DERIVED_BYTES_MAX} bytes")));
     }
@@ -63,7 +63,7 @@ fn new_output(length: u32) -> Result<Vec<u8>> {
 }
 
 /// Implements section 5.2 of RFC 8018. The `pbkdf2` crate cannot be interrupted between iterations.
-async fn stretch<H: EagerHash>(password: &[u8], salt: &[u8], iterations: u32, output: &mut [u8]) {
+pub(crate) async fn stretch<H: EagerHash>(password: &[u8], salt: &[u8], iterations: u32, output: &mut [u8]) {
     let keyed = new_hmac::<H>(password);
     let salted = keyed.clone().chain_update(salt);
     let mut step_iterations = 0;

@@ -10,6 +10,7 @@ pub mod ec;
 pub mod hash;
 pub mod kdf;
 pub mod rsa;
+pub mod scrypt;
 
 mod job;
 

@@ -5,6 +5,7 @@ use shardloom_crypto::HashAlgorithm::{Sha1, Sha256, Sha512};
 use shardloom_crypto::aes::{self, AesMode};
 use shardloom_crypto::ec::{self, NamedCurve};
 use shardloom_crypto::rsa::{self, RsaPadding};
+use shardloom_crypto::scrypt::{self, ScryptParameters};
 use shardloom_crypto::{Error, Job, curve25519, hash, kdf};
 
 const CURVES: [NamedCurve; 3] = [NamedCurve::P256, NamedCurve::P384, NamedCurve::P521];
@@ -31,6 +32,18 @@ fn pbkdf2_matches_rfc_6070() {
     let (password, salt) = (b"passwordPASSWORDpassword", b"saltSALTsaltSALTsaltSALTsaltSALTsalt");
     let key = kdf::pbkdf2(Sha1, password.into(), salt.into(), 4096, 25).finish();
     assert_eq!(key, Ok(hex("3d2eec4fe41c849b80c8d83662c0e44a8b291a964cf2f07038")));
+}
+
+fn scrypt_job([cost, block_size, parallelism]: [u32; 3], length: u32) -> Job<Result<Vec<u8>, Error>> {
+    let parameters = ScryptParameters { cost, block_size, parallelism };
+    scrypt::derive(b"password".into(), b"NaCl".into(), parameters, length, 1 << 20)
+}
+
+#[test]
+fn scrypt_matches_rfc_7914_in_short_steps() {
+    let key = scrypt_job([1024, 8, 16], 32).finish();
+    assert_eq!(key, Ok(hex("fdbabe1c9d3472007856e7190d01e9fe7c6ad7cbc8237830e77376634b373162")));
+    assert!(count_steps(scrypt_job([1024, 8, 4], 32)) >= 8);
 }
 
 #[test]
@@ -76,6 +89,13 @@ fn rejects_arguments_out_of_range() {
     let invalid_arguments = [
         kdf::pbkdf2(Sha256, vec![], vec![], 0, 32),
         kdf::pbkdf2(Sha256, vec![], vec![], 1, kdf::DERIVED_BYTES_MAX + 1),
+        scrypt_job([1, 1, 1], 32),
+        scrypt_job([24, 1, 1], 32),
+        scrypt_job([16, 0, 1], 32),
+        scrypt_job([16, 1, 0], 32),
+        scrypt_job([1 << 31, u32::MAX, u32::MAX], 32),
+        scrypt_job([2048, 8, 1], 32),
+        scrypt_job([16, 1, 1], kdf::DERIVED_BYTES_MAX + 1),
         kdf::hkdf(Sha256, vec![], vec![], vec![], 255 * 32 + 1),
         kdf::hkdf(Sha256, vec![], vec![], vec![0; kdf::INFO_BYTES_MAX + 1], 32),
         aes::encrypt(gcm(vec![], 16), vec![0; 16], vec![]),

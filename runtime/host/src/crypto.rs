@@ -7,6 +7,7 @@
 use shardloom_crypto::aes::{self, AesMode};
 use shardloom_crypto::ec::{self, NamedCurve};
 use shardloom_crypto::rsa::{self, RsaPadding};
+use shardloom_crypto::scrypt::{self, ScryptParameters};
 use shardloom_crypto::{Error, HashAlgorithm, Job, curve25519, hash, kdf};
 
 use crate::bindings::crypto::shardloom::shard::crypto as wit;
@@ -69,6 +70,26 @@ impl wit::Host for Guest {
         length: u32,
     ) -> CryptoResult<Vec<u8>> {
         self.run_crypto(kdf::pbkdf2(hash.into(), password, salt, iterations, length)).await
+    }
+
+    async fn scrypt(
+        &mut self,
+        password: Vec<u8>,
+        salt: Vec<u8>,
+        cost: u32,
+        block_size: u32,
+        parallelism: u32,
+        length: u32,
+    ) -> CryptoResult<Vec<u8>> {
+        let parameters = ScryptParameters { cost, block_size, parallelism };
+        let memory_bytes = self.limits.memory_bytes;
+        // The job reports invalid parameters, and allocates nothing for them.
+        let table_bytes = parameters.check(memory_bytes).map_or(0, |()| parameters.table_bytes());
+        let Some(_reservations) = self.limiter.reserve_beside(table_bytes) else {
+            let message = "scrypt cannot run now, because the guests on this node have used up their memory";
+            return Ok(Err(wit::CryptoError::Failed(message.into())));
+        };
+        self.run_crypto(scrypt::derive(password, salt, parameters, length, memory_bytes)).await
     }
 
     async fn aes_encrypt(

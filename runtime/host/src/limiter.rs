@@ -62,6 +62,13 @@ impl StoreLimiter {
         self.memory_bytes
     }
 
+    /// Reserves memory that the host uses on the guest's behalf, from the same pools as the guest's own.
+    pub(crate) fn reserve_beside(&self, bytes: u64) -> Option<Vec<MemoryReservation>> {
+        let stateless = self.stateless_reservation.as_ref().map(|_| MemoryReservation::stateless());
+        let reservations = stateless.into_iter().chain([MemoryReservation::default()]);
+        reservations.map(|mut reservation| reservation.grow(bytes).ok().map(|()| reservation)).collect()
+    }
+
     pub(crate) fn clear_hit(&mut self) {
         self.hit = None;
     }

@@ -143,6 +143,11 @@ export function nodeModules() {
         contents: 'export * from "./node-fetch.js"; export { default } from "./node-fetch.js";',
         resolveDir: SOURCES,
       }));
+      // Password libraries such as better-auth use it, and one hash would take seconds in JavaScript.
+      onLoad({ filter: /[\\/]node_modules[\\/]@noble[\\/]hashes[\\/](esm[\\/])?scrypt\.js$/ }, () => ({
+        contents: 'export * from "../crypto/scrypt.js";',
+        resolveDir: SOURCES,
+      }));
       onLoad({ filter: /[\\/]facades[\\/][^\\/]+\.[cm]js$/ }, ({ path }) => {
         if (!path.startsWith(FACADES)) return undefined;
         const name = decodeURIComponent(path.slice(FACADES.length, -".mjs".length));

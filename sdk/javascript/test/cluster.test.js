@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
-import { createCipheriv, pbkdf2Sync } from "node:crypto";
+import { createCipheriv, pbkdf2Sync, scryptSync } from "node:crypto";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
 import { createServer as createHttpServer } from "node:http";
@@ -259,6 +259,7 @@ test("crypto.subtle works in top-level code and in calls, within the CPU limit",
 
   assert.match(await (await call("endless")).text(), /deadline_ms/);
   assert.equal(await (await call("invalid")).text(), "OperationError: PBKDF2 needs at least one iteration");
+  assert.deepEqual(await (await call("scrypt")).json(), [...scryptSync("secret", "salt", 32)]);
 
   const cipher = createCipheriv("aes-256-gcm", pbkdf2Sync("secret", "salt", 20_000, 32, "sha256"), Buffer.alloc(12));
   assert.deepEqual(await (await call("encrypt", "text")).json(), [...cipher.update("text"), ...cipher.final(), ...cipher.getAuthTag()]);

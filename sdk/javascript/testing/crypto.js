@@ -36,6 +36,7 @@ export const digest = hostFunction("digest");
 export const hmac = hostFunction("hmac");
 export const hkdf = hostFunction("hkdf");
 export const pbkdf2 = hostFunction("pbkdf2");
+export const scrypt = hostFunction("scrypt");
 export const aesEncrypt = hostFunction("aes-encrypt");
 export const aesDecrypt = hostFunction("aes-decrypt");
 export const rsaGenerate = hostFunction("rsa-generate");

@@ -15,6 +15,7 @@ declare module "shardloom:shard/crypto@0.1.0" {
   export function hmac(hash: HashAlgorithm, key: Bytes, data: Bytes): Bytes;
   export function hkdf(hash: HashAlgorithm, key: Bytes, salt: Bytes, info: Bytes, length: number): Bytes;
   export function pbkdf2(hash: HashAlgorithm, password: Bytes, salt: Bytes, iterations: number, length: number): Bytes;
+  export function scrypt(password: Bytes, salt: Bytes, cost: number, blockSize: number, parallelism: number, length: number): Bytes;
   export function aesEncrypt(mode: AesMode, key: Bytes, data: Bytes): Bytes;
   export function aesDecrypt(mode: AesMode, key: Bytes, data: Bytes): Bytes;
   export function rsaGenerate(modulusBits: number, exponent: number): Bytes;

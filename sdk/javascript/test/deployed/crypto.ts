@@ -1,5 +1,6 @@
 // Uses `crypto.subtle` in top-level code and in calls.
 
+import { scryptAsync } from "@noble/hashes/scrypt.js";
 import { json, methods } from "@shardloom/guest";
 
 const { subtle } = crypto;
@@ -17,6 +18,7 @@ export const handler = methods({
     const { privateKey, publicKey } = await subtle.generateKey(algorithm, false, ["sign", "verify"]);
     return json({ jwk: await subtle.exportKey("jwk", publicKey), signature: bytesOf(await subtle.sign(algorithm, privateKey, encode("text"))) });
   },
+  scrypt: async () => json([...(await scryptAsync("secret", "salt", { N: 16384, r: 8, p: 1 }))]),
   invalid: () => subtle.deriveBits(stretching(0), password, 256).then(String, String),
   endless: () => subtle.deriveBits(stretching(0xffff_ffff), password, 256).then(String, String),
 });

@@ -159,6 +159,8 @@ export const cases = {
       (await util.promisify(nodeCrypto.pbkdf2)("password", "salt", 10, 40, "sha512")).toString("hex"),
       Buffer.from(nodeCrypto.hkdfSync("sha256", "key", "salt", "info", 40)).toString("hex"),
       nodeCrypto.scryptSync("password", "salt", 16, { N: 16 }).toString("hex"),
+      [1, 3, 8].flatMap((r) => [1, 2].map((p) => nodeCrypto.scryptSync(TEXT, Buffer.of(r), 70, { N: 64, r, p }).toString("hex"))),
+      [await failure(() => nodeCrypto.scryptSync("a", "b", 16, { N: 24 })), await failure(() => nodeCrypto.scryptSync("a", "b", 16, { N: 2 ** 30 }))],
       [timingSafeEqual(Buffer.of(1), Buffer.of(1)), timingSafeEqual(Buffer.of(1), Buffer.of(2)), await failure(() => timingSafeEqual(Buffer.of(1), Buffer.of()))],
       [randomBytes(70_000).subarray(-32).some(Boolean), randomBytes(16).equals(randomBytes(16)), randomInt(5, 6), await failure(() => randomInt(0))],
       Buffer.from(await nodeCrypto.webcrypto.subtle.digest("SHA-1", Buffer.from(TEXT))).toString("hex"),

@@ -4,11 +4,11 @@ import { hkdf as nobleHkdf } from "@noble/hashes/hkdf.js";
 import { hmac } from "@noble/hashes/hmac.js";
 import { md5, ripemd160, sha1 } from "@noble/hashes/legacy.js";
 import { pbkdf2 as noblePbkdf2 } from "@noble/hashes/pbkdf2.js";
-import { scrypt as nobleScrypt } from "@noble/hashes/scrypt.js";
 import { sha224, sha256, sha384, sha512, sha512_256 } from "@noble/hashes/sha2.js";
 import { sha3_256, sha3_384, sha3_512 } from "@noble/hashes/sha3.js";
 
 import { callHost } from "../../crypto/host.js";
+import { scrypt as hostScrypt } from "../../crypto/scrypt.js";
 import { toBuffer } from "../binary.js";
 import { withCallback } from "../callbacks.js";
 import { withCode } from "../errors.js";
@@ -110,7 +110,7 @@ export const hkdfSync = (digest, key, salt, info, length) =>
 /** @type {(password: Binary, salt: Binary, length: number, options?: import("node:crypto").ScryptOptions) => Buffer} */
 export function scryptSync(password, salt, length, options = {}) {
   const { cost = 16384, blockSize = 8, parallelization = 1, N = cost, r = blockSize, p = parallelization } = options;
-  return toBuffer(nobleScrypt(toBuffer(password), toBuffer(salt), { N, r, p, dkLen: length }));
+  return toBuffer(hostScrypt(toBuffer(password), toBuffer(salt), { N, r, p, dkLen: length }));
 }
 
 export const pbkdf2 = /* @__PURE__ */ withCallback(pbkdf2Sync);

@@ -4,12 +4,13 @@ use anyhow::bail;
 use shardloom_crypto::aes::{self, AesMode};
 use shardloom_crypto::ec::{self, NamedCurve};
 use shardloom_crypto::rsa::{self, RsaPadding};
+use shardloom_crypto::scrypt::{self, ScryptParameters};
 use shardloom_crypto::{Error, HashAlgorithm, Job, curve25519, hash, kdf};
 
 use super::codec::{LineBuilder, LineReader};
 
 /// Reads the name of a function and its arguments, in the order of the WIT interface, and runs it.
-pub(super) fn execute_crypto(args: &mut LineReader<'_>) -> anyhow::Result<LineBuilder> {
+pub(super) fn execute_crypto(args: &mut LineReader<'_>, memory_bytes: u64) -> anyhow::Result<LineBuilder> {
     Ok(match &*args.next::<String>()? {
         "digest" => LineBuilder::ok().bytes(hash::digest(read_hash(args)?, args.bytes()?).finish()),
         "hmac" => {
@@ -23,6 +24,12 @@ pub(super) fn execute_crypto(args: &mut LineReader<'_>) -> anyhow::Result<LineBu
             kdf::pbkdf2(read_hash(args)?, args.bytes()?, args.bytes()?, args.next()?, args.next()?),
             LineBuilder::bytes,
         ),
+        "scrypt" => {
+            let (password, salt) = (args.bytes()?, args.bytes()?);
+            let parameters =
+                ScryptParameters { cost: args.next()?, block_size: args.next()?, parallelism: args.next()? };
+            reply(scrypt::derive(password, salt, parameters, args.next()?, memory_bytes), LineBuilder::bytes)
+        }
         "aes-encrypt" => {
             reply(aes::encrypt(read_mode(args)?, args.bytes()?, args.bytes()?), LineBuilder::bytes)
         }

@@ -95,7 +95,7 @@ impl TestSession {
                 let config = self.spec.config.iter();
                 Ok(config.fold(reply.text(&self.name), |reply, (name, value)| reply.text(name).text(value)))
             }
-            "crypto" => execute_crypto(&mut args),
+            "crypto" => execute_crypto(&mut args, Limits::from_workload(&self.spec.limits).memory_bytes),
             "now" => Ok(reply.text(self.host.now())),
             "name" => args.next().map(|name| self.name = name).map(|()| reply),
             "bounds" => self.set_write_limits(args).map(|()| reply),
