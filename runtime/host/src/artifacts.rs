@@ -81,7 +81,12 @@ impl Artifacts {
                 fs::remove_file(path)?;
             }
         }
-        Ok(Artifacts { directory: directory.to_owned(), temp_counter: AtomicU64::new(0) })
+        Ok(Artifacts::for_reading(directory))
+    }
+
+    /// Refers to a directory that a host has opened, for its compiler process.
+    pub(crate) fn for_reading(directory: &Path) -> Artifacts {
+        Artifacts { directory: directory.to_owned(), temp_counter: AtomicU64::new(0) }
     }
 
     /// Durably stores a component.

@@ -9,19 +9,23 @@
 //! ```
 
 use std::io::{self, Read, Write};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
 use serde::{Deserialize, Serialize};
+use shardloom_protocol::digest::Digest;
 use shardloom_protocol::workload::WorkloadSpec;
+use wasmtime::CacheStore;
 
+use crate::artifacts::Artifacts;
 use crate::async_handler::memory_exports;
 use crate::declared::DeclaredSettings;
-use crate::engine::EngineKind;
+use crate::engine::{EngineKind, fingerprint};
 use crate::function_cache::FunctionCache;
+use crate::memory_image::{ImageLocation, SplitComponent};
 use crate::outline::{Outline, outline};
 use crate::rejection::ComponentRejection;
 use crate::sql;
@@ -34,7 +38,7 @@ pub(crate) struct CompileJob {
     pub(crate) memory_bytes: u64,
     pub(crate) cpu_s: u64,
     pub(crate) component_bytes: u64,
-    /// Function cache files to reuse.
+    /// Function cache files to reuse. They are in the host's component directory.
     pub(crate) functions: Vec<PathBuf>,
 }
 
@@ -128,16 +132,18 @@ fn compile(
         Ok(outline) => outline,
         Err(rejection) => return Ok(Err(rejection)),
     };
+    let digest = Digest::compute(component);
     let extended = may_need_checkpoints(component, &outline).then(|| memory_exports::with_exports(component));
     let component = extended.as_ref().and_then(Option::as_deref).unwrap_or(component);
     let functions = Arc::new(FunctionCache::read(cache_files));
-    let compile_for = |kind: EngineKind| {
-        let engine = kind.new_compiler_engine(Some(Arc::clone(&functions))).map_err(io::Error::other)?;
-        io::Result::Ok(engine.precompile_component(component).map(|code| (kind, code)))
-    };
-    let compiled = match EngineKind::faster_for(&outline).map(compile_for).transpose()? {
-        Some(Ok(compiled)) => Ok(compiled),
-        Some(Err(_)) | None => compile_for(EngineKind::for_world(outline.world))?,
+    let directory = cache_files.first().and_then(|file| file.parent());
+    let from_template = SplitComponent::new(component).and_then(|split| {
+        let reused = directory.and_then(|directory| reuse_code(&split, &functions, directory));
+        reused.or_else(|| compile_template(&split, digest, &outline, &functions))
+    });
+    let compiled = match from_template {
+        Some(compiled) => Ok(compiled),
+        None => precompile(component, &outline, &functions)?,
     };
     Ok(match compiled {
         Ok((engine, code)) => {
@@ -153,6 +159,58 @@ fn compile(
         }
         Err(error) => Err(ComponentRejection::Invalid(format!("{error:#}"))),
     })
+}
+
+/// Compiled code, and the engine that it is for.
+type CompiledCode = (EngineKind, Vec<u8>);
+
+/// Compiles a component for the fastest engine that accepts it. The inner error is the component's fault.
+fn precompile(
+    component: &[u8],
+    outline: &Outline,
+    functions: &Arc<FunctionCache>,
+) -> io::Result<wasmtime::Result<CompiledCode>> {
+    let compile_for = |kind: EngineKind| {
+        let engine = kind.new_compiler_engine(Some(Arc::clone(functions))).map_err(io::Error::other)?;
+        io::Result::Ok(engine.precompile_component(component).map(|code| (kind, code)))
+    };
+    match EngineKind::faster_for(outline).map(compile_for).transpose()? {
+        Some(Ok(compiled)) => Ok(Ok(compiled)),
+        Some(Err(_)) | None => compile_for(EngineKind::for_world(outline.world)),
+    }
+}
+
+/// Compiles a component by way of its template, and records that for later ones. After a failure, compiling
+/// the component itself gives the error with the right offsets.
+fn compile_template(
+    split: &SplitComponent<'_>,
+    component: Digest,
+    outline: &Outline,
+    functions: &Arc<FunctionCache>,
+) -> Option<CompiledCode> {
+    let (engine, mut code) = precompile(&split.template()?, outline, functions).ok()?.ok()?;
+    let offset = split.find_placeholder(&code)?;
+    split.write_image(&mut code, offset);
+    let location = ImageLocation { component, engine, code: Digest::compute(&code), offset };
+    functions.insert(split.key(), postcard::to_stdvec(&location).ok()?);
+    Some((engine, code))
+}
+
+/// Derives a component's code from that of an earlier one with the same template.
+fn reuse_code(
+    split: &SplitComponent<'_>,
+    functions: &FunctionCache,
+    directory: &Path,
+) -> Option<CompiledCode> {
+    let location: ImageLocation = postcard::from_bytes(&functions.get(split.key())?).ok()?;
+    let fingerprint = fingerprint(&location.engine.new_compiler_engine(None).ok()?);
+    let (_, mut code) =
+        Artifacts::for_reading(directory).read_code(&location.component, fingerprint).ok()??;
+    if Digest::compute(&code) != location.code {
+        return None;
+    }
+    split.write_image(&mut code, location.offset);
+    Some((location.engine, code))
 }
 
 /// Only the objects of a resident class that can wait keep unsaved changes in memory.

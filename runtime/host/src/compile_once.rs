@@ -1,7 +1,7 @@
-//! Deduplicates concurrent compilations of a component across the hosts in one process, as in
-//! `shardloom dev`. Later callers wait for the first caller's result.
+//! Deduplicates the compilations of a component across the hosts in one process, as in `shardloom dev`. Later
+//! callers wait for the first caller's result.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, LazyLock, Weak};
 
 use parking_lot::Mutex;
@@ -20,6 +20,18 @@ pub(crate) type CompileKey = (Digest, Compiler, CompileLimits);
 static IN_FLIGHT: LazyLock<Mutex<HashMap<CompileKey, Weak<OnceCell<SharedOutput>>>>> =
     LazyLock::new(Mutex::default);
 
+/// The number of finished compilations that are retained: those of one deploy's handler and shard function.
+const RETAINED_MAX: usize = 2;
+
+/// The latest finished compilations, which thereby stay in [`IN_FLIGHT`]. `None` if none are retained.
+static RETAINED: Mutex<Option<VecDeque<Arc<OnceCell<SharedOutput>>>>> = Mutex::new(None);
+
+/// Makes this process retain its latest compilations in memory, because it runs several hosts. One of them
+/// compiles an upload, and the others need the code only afterwards.
+pub fn retain_compilations() {
+    RETAINED.lock().get_or_insert_default();
+}
+
 /// Runs `compile` unless the same compilation is already in flight, in which case it waits for that result.
 /// If the running compilation fails or is cancelled, the next waiter runs its own.
 pub(crate) async fn deduplicate<E>(
@@ -36,7 +48,13 @@ pub(crate) async fn deduplicate<E>(
             cell
         })
     };
-    cell.get_or_try_init(|| compile).await.cloned()
+    let output = Arc::clone(cell.get_or_try_init(|| compile).await?);
+    if let Some(retained) = &mut *RETAINED.lock() {
+        retained.retain(|other| !Arc::ptr_eq(other, &cell));
+        retained.push_front(cell);
+        retained.truncate(RETAINED_MAX);
+    }
+    Ok(output)
 }
 
 #[cfg(test)]
@@ -77,5 +95,8 @@ mod tests {
         assert!(first.is_err());
         assert!(Arc::ptr_eq(&second.unwrap(), &third.unwrap()));
         assert_eq!(attempts.load(Ordering::Relaxed), 2);
+        retain_compilations();
+        assert!(Arc::ptr_eq(&compile().await.unwrap(), &compile().await.unwrap()));
+        assert_eq!(attempts.load(Ordering::Relaxed), 3);
     }
 }

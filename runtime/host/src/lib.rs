@@ -13,7 +13,7 @@
 //! - Limits: [`options`] (per host) and [`limits`] (per workload).
 //! - Uploaded components: [`world`], [`rejection`], `outline`, `declared` and [`site`].
 //! - Admission: [`host`], built on `artifacts` (disk storage), `compile`, `resident_memory`, `compile_child`,
-//!   `engine` and `loader`.
+//!   `memory_image`, `engine` and `loader`.
 //! - Workloads: [`handler`], [`call`] and [`stop`], plus `http`, `streams`, [`fields`], `wasi` and
 //!   [`outgoing`] for HTTP components, and `objects` for gateways. These are built on `guest`, `imports`,
 //!   `limiter`, `memory`, `cpu_time`, `slots`, `ticker`, `scheduler`, `background`, [`logs`] and `bindings`.
@@ -68,6 +68,7 @@ mod keyvalue;
 mod limiter;
 mod loader;
 mod memory;
+mod memory_image;
 mod messages;
 mod missing_imports;
 mod objects;
@@ -97,6 +98,7 @@ pub use call_trace::{GuestSpan, SpanSink};
 pub use clock::Clock;
 pub use compile::CompileError;
 pub use compile_child::compile_child_main;
+pub use compile_once::retain_compilations;
 pub use cpu_time::meter_cpu;
 pub use declared::{
     DeclarationError, DeclaredSettings, SCOPE_SECTION, declared_methods, declared_migrations, recorded_scope,

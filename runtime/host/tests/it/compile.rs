@@ -181,6 +181,47 @@ async fn shared_functions_are_not_recompiled() {
     assert!(bytes(third) >= bytes(first) * 9 / 10, "what is damaged is compiled again: {}", bytes(third));
 }
 
+/// Returns a shard function with a large initial memory, from which it reads its result.
+fn constant_shard_function(shard: u8, pages: u32) -> Vec<u8> {
+    let text = format!(
+        r#"(component
+            (core module $m
+                (memory (export "memory") {pages})
+                (func (export "realloc") (param i32 i32 i32 i32) (result i32) (i32.const 16))
+                (func (export "shard-of") (param i32 i32 i32) (result i32)
+                    (i32.rem_u (i32.load (i32.const 200000)) (local.get 2)))
+                (data (i32.const 8) "start")
+                (data (i32.const 200000) "\{shard:02x}"))
+            (core instance $i (instantiate $m))
+            (func (export "shard-of") (param "key" string) (param "shard-count" u32) (result u32)
+                (canon lift (core func $i "shard-of") (memory (core memory $i "memory"))
+                    (realloc (core func $i "realloc")))))"#
+    );
+    // The size of a component limits the size of the cache files that its compilation reads.
+    (0..1000).fold(wat::parse_str(text).unwrap(), |component, _| with_marker(&component, b'a' + shard))
+}
+
+#[tokio::test]
+async fn new_data_needs_no_compilation() {
+    let fixture = Fixture::uncached();
+    // Only a component that was compiled gets a function cache file.
+    let admit = async |shard, pages| {
+        let digest = fixture.host.admit(&constant_shard_function(shard, pages)).await.unwrap().digest;
+        let function = fixture.host.shard_function(&digest).await.unwrap();
+        assert_eq!(function.shard_of("key", 100).unwrap(), u32::from(shard));
+        (digest, artifact_path(&fixture, digest, ".functions").is_some())
+    };
+    let (first, was_compiled) = admit(1, 4).await;
+    assert!(was_compiled);
+    assert!(!admit(2, 4).await.1);
+    assert!(!admit(0, 4).await.1);
+    assert!(admit(3, 5).await.1, "the memory has another size");
+
+    let code = artifact_path(&fixture, first, ".native").unwrap();
+    fs::write(code, "damaged").unwrap();
+    assert!(admit(4, 4).await.1);
+}
+
 /// Returns a path to the same file that only resolves from the current directory.
 fn relative(path: &Path) -> PathBuf {
     let depth = std::env::current_dir().unwrap().components().count();

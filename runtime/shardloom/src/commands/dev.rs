@@ -76,6 +76,7 @@ impl Dev {
         let _log = log::start(LogFormat::Text, "warn,openraft=off");
         descriptors::raise_limit();
         machine::disable_huge_pages();
+        shardloom_host::retain_compilations();
         match &self.data {
             Some(data) => self.run_in(data).map(drop),
             None => {
