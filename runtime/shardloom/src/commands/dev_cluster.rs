@@ -20,6 +20,8 @@ use super::dev_home::DevHome;
 const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// The polling interval while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The interval between scans of a watched project, each of which takes a millisecond or two.
+const WATCH_INTERVAL: Duration = Duration::from_millis(40);
 
 /// Returns whether the process should outlive its terminal, as under `nohup`.
 fn ignores_sighup() -> bool {
@@ -119,7 +121,7 @@ impl<'a> DevCluster<'a> {
             if let Some(watch) = &mut watch {
                 watch.poll(client);
             }
-            std::thread::sleep(POLL_INTERVAL);
+            std::thread::sleep(if watch.is_some() { WATCH_INTERVAL } else { POLL_INTERVAL });
         }
         Ok(())
     }

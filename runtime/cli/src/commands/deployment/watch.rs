@@ -11,7 +11,7 @@ use super::application::BuiltWorkload;
 use super::deploy::format_result;
 use super::differences;
 use crate::client::{Client, ClientError};
-use crate::commands::develop::build::{BuildPolicy, assets, wrangler};
+use crate::commands::develop::build::{BuildPolicy, assets, project_components, wrangler};
 use crate::deploy_options::DeployOptions;
 use crate::output;
 use crate::project::{PROJECT_FILE, Project, ProjectKind};
@@ -102,11 +102,17 @@ impl ProjectWatcher {
     fn build(&self) -> anyhow::Result<VecDeque<BuiltWorkload>> {
         let root = wrangler::project_directory(&self.directory, &DeployOptions::default())?;
         let projects = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
-        // Saving a single project always rebuilds it, because it may depend on files that are not tracked.
-        let policy = if projects.len() == 1 { BuildPolicy::Always } else { BuildPolicy::UnlessCurrent };
-        let build =
-            |(directory, project): (PathBuf, _)| BuiltWorkload::from_project(&directory, project, policy);
-        projects.into_iter().map(build).collect()
+        // A project that has only code is rebuilt on every save, because it may depend on untracked files.
+        let policy = match &projects[..] {
+            [(_, project)] if project.gateway.assets.is_none() => BuildPolicy::Always,
+            _ => BuildPolicy::UnlessCurrent,
+        };
+        let components = project_components(&projects, policy)?;
+        let complete = |((directory, project), component): ((PathBuf, Project), _)| {
+            let shard_function = project.shard_function_path(&directory);
+            BuiltWorkload::new(project.name, component, project.deploy, shard_function, policy)
+        };
+        projects.into_iter().zip(components).map(complete).collect()
     }
 
     fn deploy(&mut self, client: &Client, previous_retry: Option<&DeployRetry>) {

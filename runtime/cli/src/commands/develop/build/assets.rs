@@ -17,10 +17,9 @@ use crate::source::SourceFile;
 /// The number of files that the error for an oversized site names.
 const LARGEST_SHOWN_MAX: usize = 5;
 
-/// Generates and reads the project's files. Returns the bytes to append to its component, if it has any.
+/// Reads the project's files. Returns the bytes to append to its component, if it has any.
 pub(super) fn pack(directory: &Path, project: &Project) -> anyhow::Result<Option<Vec<u8>>> {
     let Some(assets) = &project.gateway.assets else { return Ok(None) };
-    generate(directory, project)?;
     let site = read(&directory.join(assets), project.gateway.fallback.as_deref())
         .context("`assets` in [gateway]")?;
     let mut section = Vec::new();

@@ -4,6 +4,9 @@
 //! `build` writes a record to a git-ignored directory in the project. It holds the digest of the component
 //! and the digest of all its inputs. Modification times are unreliable, because clones, copies and caches
 //! change them.
+//!
+//! A gateway's component is its code, followed by its files. The record has a second digest for the inputs of
+//! the code, so that a change to the files needs no compiler.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -14,7 +17,7 @@ use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use super::{assets, venv};
+use super::{assets, javascript, venv};
 use crate::project::{PROJECT_FILE, Project};
 use crate::source::{SourceFile, files};
 
@@ -47,6 +50,33 @@ struct BuildRecord {
     /// The inputs that the compiler reported, relative to the project.
     #[serde(default)]
     inputs: Vec<PathBuf>,
+    /// Set if the component has files.
+    #[serde(default)]
+    code: Option<CodeRecord>,
+}
+
+#[derive(Debug, Deserialize, Serialize)]
+struct CodeRecord {
+    /// The size of the sections that follow the code.
+    sections_bytes: usize,
+    /// The digest of the code's inputs.
+    made_of: String,
+}
+
+/// The compiler's output for the current source.
+pub(super) struct CurrentCode {
+    pub(super) bytes: Vec<u8>,
+    /// The absolute paths of the inputs that the compiler reported.
+    pub(super) inputs: Vec<PathBuf>,
+}
+
+/// The facts about a build that its record needs.
+#[derive(Default)]
+pub(super) struct BuildOutput {
+    /// The absolute paths of the inputs that the compiler reported.
+    pub(super) inputs: Vec<PathBuf>,
+    /// The size of the sections that follow the code.
+    pub(super) sections_bytes: usize,
 }
 
 /// A build in progress.
@@ -54,6 +84,7 @@ pub(super) struct PendingBuild<'a> {
     directory: &'a Path,
     project: &'a Project,
     source: String,
+    code_source: Option<String>,
     started: SystemTime,
 }
 
@@ -64,8 +95,7 @@ impl BuildStatus {
         if !component.exists() {
             return Ok(BuildStatus::Missing);
         }
-        let record = fs::read(directory.join(DIRECTORY).join(RECORD_FILE)).ok();
-        let record: Option<BuildRecord> = record.and_then(|record| serde_json::from_slice(&record).ok());
+        let record = read(directory);
         let component_digest = file_digest(&component)?;
         let Some(record) = record.filter(|record| record.component == component_digest) else {
             let built_at = component.metadata().and_then(|metadata| metadata.modified()).ok();
@@ -77,26 +107,44 @@ impl BuildStatus {
     }
 }
 
+impl CurrentCode {
+    /// Returns the code in a gateway's component, unless one of its inputs has changed.
+    pub(super) fn read(directory: &Path, project: &Project) -> Option<CurrentCode> {
+        let source = code_source_digest(directory, project)?;
+        let BuildRecord { component, inputs, code, .. } = read(directory)?;
+        let code = code?;
+        let mut bytes = fs::read(project.component_path(directory)).ok()?;
+        if hex(Sha256::new_with_prefix(&bytes)) != component
+            || code_digest(directory, &source, &inputs).ok()? != code.made_of
+        {
+            return None;
+        }
+        bytes.truncate(bytes.len().checked_sub(code.sections_bytes)?);
+        let base = directory.canonicalize().ok()?;
+        Some(CurrentCode { bytes, inputs: inputs.iter().map(|path| base.join(path)).collect() })
+    }
+}
+
 impl PendingBuild<'_> {
     /// Marks the existing component as out of date until the build succeeds.
     pub(super) fn new<'a>(directory: &'a Path, project: &'a Project) -> anyhow::Result<PendingBuild<'a>> {
         let component = project.component_path(directory);
         if component.exists() {
-            write(
-                directory,
-                &BuildRecord { component: file_digest(&component)?, made_of: None, inputs: Vec::new() },
-            )?;
+            let component = file_digest(&component)?;
+            write(directory, &BuildRecord { component, made_of: None, inputs: Vec::new(), code: None })?;
         }
         Ok(PendingBuild {
             directory,
             project,
             started: SystemTime::now(),
             source: source_digest(directory, project),
+            code_source: code_source_digest(directory, project),
         })
     }
 
     /// Records the inputs of the built component.
-    pub(super) fn finish(self, component: &Path, inputs: &[PathBuf]) -> anyhow::Result<()> {
+    pub(super) fn finish(self, component: &Path, output: &BuildOutput) -> anyhow::Result<()> {
+        let inputs = &output.inputs;
         let build_time = self.started..SystemTime::now();
         // These files are hashed only now, so the component may lack an edit from during the build.
         let was_edited =
@@ -109,7 +157,14 @@ impl PendingBuild<'_> {
         let inputs = Vec::from_iter(inputs.iter().filter_map(|path| relative_path(&base, path)));
         let made_of =
             Some(full_digest(self.directory, self.project, &self.source, &inputs)?).filter(|_| !was_edited);
-        write(self.directory, &BuildRecord { component: file_digest(component)?, made_of, inputs })
+        let code = match self.code_source.filter(|_| !was_edited) {
+            Some(source) => Some(CodeRecord {
+                sections_bytes: output.sections_bytes,
+                made_of: code_digest(self.directory, &source, &inputs)?,
+            }),
+            None => None,
+        };
+        write(self.directory, &BuildRecord { component: file_digest(component)?, made_of, inputs, code })
     }
 }
 
@@ -131,12 +186,33 @@ fn sources(directory: &Path, project: &Project) -> impl Iterator<Item = SourceFi
 
 /// Returns a digest of all source files and of the settings that affect the build.
 fn source_digest(directory: &Path, project: &Project) -> String {
+    hash_sources(directory, project, |_| true)
+}
+
+/// Like [`source_digest`], for the code of a project that has files. The sources of generated files can be
+/// anywhere in the project, and only the JavaScript compiler reports which ones it has read.
+fn code_source_digest(directory: &Path, project: &Project) -> Option<String> {
+    project.gateway.assets.as_ref()?;
+    let has_other_sources = project.language.is_javascript() && project.gateway.build.is_some();
+    Some(hash_sources(directory, project, |path| !has_other_sources || javascript::configures_build(path)))
+}
+
+/// Hashes the settings, the names of all source files, and the contents of the selected ones. A new name can
+/// change which file an import refers to.
+fn hash_sources(directory: &Path, project: &Project, is_selected: impl Fn(&Path) -> bool) -> String {
     let mut hasher = Sha256::new();
     hasher.update(format!("{} {}\n", project.language, project.deploy.key_from.is_some()));
     hasher.update(project.kind.placement_world().unwrap_or_default());
     let mut paths: Vec<PathBuf> = sources(directory, project).map(|file| file.path).collect();
     paths.sort();
-    hash_files(&mut hasher, directory, paths);
+    for path in paths {
+        let name = path.strip_prefix(directory).unwrap_or(&path);
+        if is_selected(name) {
+            hash_files(&mut hasher, directory, [path]);
+        } else {
+            hasher.update(format!("{name:?}\n"));
+        }
+    }
     hex(hasher)
 }
 
@@ -149,8 +225,7 @@ fn hash_files(hasher: &mut Sha256, directory: &Path, paths: impl IntoIterator<It
     }
 }
 
-/// Combines the source digest with the inputs that are known only after a build: reported files, a gateway's
-/// files, lock files and installed packages.
+/// Combines the digest of the code with that of a gateway's files.
 fn full_digest(
     directory: &Path,
     project: &Project,
@@ -158,14 +233,22 @@ fn full_digest(
     inputs: &[PathBuf],
 ) -> anyhow::Result<String> {
     let mut hasher = Sha256::new();
-    hasher.update(source);
-    hash_files(&mut hasher, directory, inputs.iter().map(|path| directory.join(path)));
+    hasher.update(code_digest(directory, source, inputs)?);
     if let Some(root) = &project.gateway.assets {
         hasher.update(format!("{:?} {:?}\n", project.gateway.build, project.gateway.fallback));
         // The build reports why the files cannot be listed.
         let files = assets::list(&directory.join(root)).unwrap_or_default();
         hash_files(&mut hasher, directory, files.into_iter().map(|file| file.path));
     }
+    Ok(hex(hasher))
+}
+
+/// Combines a source digest with the inputs that are known only after a build: reported files, lock files and
+/// installed packages.
+fn code_digest(directory: &Path, source: &str, inputs: &[PathBuf]) -> anyhow::Result<String> {
+    let mut hasher = Sha256::new();
+    hasher.update(source);
+    hash_files(&mut hasher, directory, inputs.iter().map(|path| directory.join(path)));
     for lock in LOCK_FILES.map(|lock| directory.join(lock)) {
         if lock.exists() {
             hasher.update(file_digest(&lock)?);
@@ -186,6 +269,10 @@ fn hex(digest: Sha256) -> String {
     HEXLOWER.encode(&digest.finalize())
 }
 
+fn read(directory: &Path) -> Option<BuildRecord> {
+    serde_json::from_slice(&fs::read(directory.join(DIRECTORY).join(RECORD_FILE)).ok()?).ok()
+}
+
 fn write(directory: &Path, record: &BuildRecord) -> anyhow::Result<()> {
     let record_dir = directory.join(DIRECTORY);
     let context = || record_dir.display().to_string();
@@ -197,6 +284,40 @@ fn write(directory: &Path, record: &BuildRecord) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn code_outlasts_edits_of_the_page() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = &directory.path().canonicalize().unwrap();
+        let put = |path: &str, text: &str| {
+            fs::create_dir_all(root.join(path).parent().unwrap()).unwrap();
+            fs::write(root.join(path), text).unwrap();
+        };
+        let gateway = "[gateway]\nbuild = 'vite'\nassets = 'dist'\n[deploy]\nkey_from = 'none'";
+        put(PROJECT_FILE, &format!("name = 'a'\nlanguage = 'typescript'\n{gateway}"));
+        let page_files = ["page/main.ts", "index.html", "dist/index.html"];
+        let code_files = ["handler.ts", "tsconfig.json", "wit/a.wit", "shardloom-guest/bin/a.js", "a.wasm"];
+        page_files.iter().chain(&code_files).for_each(|file| put(file, "one"));
+        let project = Project::open(root).unwrap();
+        let code = || CurrentCode::read(root, &project).map(|code| code.bytes);
+        let build = || {
+            let pending = PendingBuild::new(root, &project).unwrap();
+            put("a.wasm", "code+files");
+            let output = BuildOutput { inputs: vec![root.join("handler.ts")], sections_bytes: 6 };
+            pending.finish(&root.join("a.wasm"), &output).unwrap();
+        };
+        for file in page_files {
+            build();
+            put(file, "another");
+            assert_eq!(BuildStatus::check(root, &project).unwrap(), BuildStatus::OutOfDate, "{file}");
+            assert_eq!(code(), Some(b"code".into()), "{file}");
+        }
+        for file in code_files.into_iter().chain(["new.ts", "package-lock.json"]) {
+            build();
+            put(file, "another");
+            assert_eq!(code(), None, "{file}");
+        }
+    }
 
     #[test]
     fn current_until_an_input_changes() {
@@ -215,7 +336,7 @@ mod tests {
             let pending = PendingBuild::new(root, &project).unwrap();
             put("a.wasm", "built");
             put("Cargo.lock", "by the build");
-            pending.finish(&root.join("a.wasm"), &[]).unwrap();
+            pending.finish(&root.join("a.wasm"), &BuildOutput::default()).unwrap();
             assert_eq!(status(), BuildStatus::Current);
         };
         assert_eq!(status(), BuildStatus::Missing);

@@ -5,9 +5,11 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail, ensure};
+use parking_lot::Mutex;
 
 use super::WIT;
 use super::tool::{run, succeeds, tool};
+use crate::commands::develop::sdk::SDK;
 use crate::project::{PROJECT_FILE, ProjectKind};
 
 /// The directory of the SDK's build scripts.
@@ -47,19 +49,30 @@ pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::
     Ok(inputs)
 }
 
+/// Returns whether a source file can affect a build that does not report it as an input. The path is relative
+/// to the project.
+pub(super) fn configures_build(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == "json")
+        || path.starts_with(WIT)
+        || path.starts_with(SDK)
+}
+
 /// Installs the project's packages if they are missing, and returns the directory that holds them. A project
 /// without a `package.json` uses the packages of the project around it.
 pub(super) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
-    if !succeeds(tool("npm", directory).arg("--version")) {
-        bail!(
-            "npm not found; install Node.js 20.10 or later, with npm (on Debian or Ubuntu, run `apt-get \
-             install nodejs npm`; otherwise see https://nodejs.org/en/download)"
-        );
-    }
+    /// Projects that are built at the same time may share their packages.
+    static INSTALLING: Mutex<()> = Mutex::new(());
     let directory = directory.canonicalize()?;
     let package = directory.ancestors().find(|parent| parent.join("package.json").exists());
     let root = package.filter(|root| root.join(PROJECT_FILE).exists()).unwrap_or(&directory);
+    let _installing = INSTALLING.lock();
     if lacks_sdk_packages(root) {
+        if !succeeds(tool("npm", root).arg("--version")) {
+            bail!(
+                "npm not found; install Node.js 20.10 or later, with npm (on Debian or Ubuntu, run `apt-get \
+                 install nodejs npm`; otherwise see https://nodejs.org/en/download)"
+            );
+        }
         run(isolated_tool("npm", root).args(["install", "--no-audit", "--no-fund", "--loglevel=error"]))?;
     }
     Ok(root.to_owned())

@@ -25,8 +25,8 @@ use wasm_encoder::{ComponentSection, CustomSection};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Language, Project, ProjectKind};
-use fingerprint::PendingBuild;
-pub(crate) use resolve::{BuildPolicy, project_component, resolve_component};
+use fingerprint::{BuildOutput, CurrentCode, PendingBuild};
+pub(crate) use resolve::{BuildPolicy, project_component, project_components, resolve_component};
 
 /// The project subdirectory that holds the WIT files.
 const WIT: &str = "wit";
@@ -103,30 +103,54 @@ fn next_step(kind: ProjectKind, directory: &str) -> String {
 /// Builds a project and returns the path of its component. If a tool is missing, the error says how to
 /// install it. Compiler errors are printed by the tool itself.
 pub(crate) fn build(directory: &Path, project: &Project) -> anyhow::Result<PathBuf> {
+    generate_files(directory, project)?;
+    assemble(directory, project, None)
+}
+
+fn generate_files(directory: &Path, project: &Project) -> anyhow::Result<()> {
+    assets::generate(directory, project).with_context(|| describe_build(project))
+}
+
+fn describe_build(project: &Project) -> String {
+    format!("building {} ({})", project.name, project.language)
+}
+
+/// Writes the component of a project whose files are generated. Compiles it unless `code` is given.
+fn assemble(directory: &Path, project: &Project, code: Option<CurrentCode>) -> anyhow::Result<PathBuf> {
     super::sdk::note_if_outdated(directory, project);
     let out = project.component_path(directory);
     let pending = PendingBuild::new(directory, project)?;
-    let inputs = compile_with_sections(directory, project, &out);
-    let inputs = inputs.with_context(|| format!("building {} ({})", project.name, project.language))?;
-    pending.finish(&out, &inputs)?;
+    let output = compile_with_sections(directory, project, &out, code);
+    pending.finish(&out, &output.with_context(|| describe_build(project))?)?;
     Ok(out)
 }
 
-fn compile_with_sections(directory: &Path, project: &Project, out: &Path) -> anyhow::Result<Vec<PathBuf>> {
+fn compile_with_sections(
+    directory: &Path,
+    project: &Project,
+    out: &Path,
+    code: Option<CurrentCode>,
+) -> anyhow::Result<BuildOutput> {
     let mut sections = assets::pack(directory, project)?.unwrap_or_default();
     if let Some(scope) = project.deploy.state_scope {
         CustomSection { name: SCOPE_SECTION.into(), data: scope.to_string().into_bytes().into() }
             .append_to_component(&mut sections);
     }
+    let sections_bytes = sections.len();
     if sections.is_empty() {
-        return compile(directory, project, out);
+        return Ok(BuildOutput { inputs: compile(directory, project, out)?, sections_bytes });
     }
     // An interrupted build must not leave a component without its files or its scope.
     let partial = directory.join(format!(".{}.wasm", project.name));
-    let inputs = compile(directory, project, &partial)?;
-    std::fs::write(&partial, [std::fs::read(&partial)?, sections].concat())?;
+    let CurrentCode { inputs, bytes } = match code {
+        Some(code) => code,
+        None => {
+            CurrentCode { inputs: compile(directory, project, &partial)?, bytes: std::fs::read(&partial)? }
+        }
+    };
+    std::fs::write(&partial, [bytes, sections].concat())?;
     std::fs::rename(partial, out)?;
-    Ok(inputs)
+    Ok(BuildOutput { inputs, sections_bytes })
 }
 
 /// Returns the input files that the compiler reports. They may be outside the project's directory.

@@ -4,10 +4,13 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 
-use super::build;
-use super::fingerprint::BuildStatus;
+use super::fingerprint::{BuildStatus, CurrentCode};
+use super::{assemble, build, generate_files};
 use crate::output;
 use crate::project::{Project, ProjectKind};
+
+/// The number of JavaScript projects that are built at once. Each build takes a few hundred MiB.
+const CONCURRENT_BUILDS_MAX: usize = 4;
 
 /// Whether a command builds a project whose component is missing or out of date.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,14 +50,17 @@ pub(crate) fn project_component(
         }
         return Ok(component);
     }
+    if policy == BuildPolicy::Always {
+        return build(directory, project);
+    }
     let mut status = BuildStatus::check(directory, project)?;
-    if status == BuildStatus::Current && project.gateway.build.is_some() {
-        // The command may read anything, such as environment variables, so only its output shows a change.
-        super::assets::generate(directory, project)?;
+    // The command may read anything, such as environment variables, so only its output shows a change.
+    let generates_first = status == BuildStatus::Current && project.gateway.build.is_some();
+    if generates_first {
+        generate_files(directory, project)?;
         status = BuildStatus::check(directory, project)?;
     }
     match status {
-        _ if policy == BuildPolicy::Always => {}
         BuildStatus::Current => return Ok(component),
         _ if policy == BuildPolicy::UnlessCurrent => {}
         BuildStatus::External(None) => return Ok(component),
@@ -73,7 +79,33 @@ pub(crate) fn project_component(
             output::print_stderr(format!("{display_path} is out of date; rebuilding it"))
         }
     }
-    build(directory, project)
+    if !generates_first {
+        generate_files(directory, project)?;
+    }
+    assemble(directory, project, CurrentCode::read(directory, project))
+}
+
+/// Like [`project_component`], for several projects. JavaScript builds use one core each, and run at the same
+/// time.
+pub(crate) fn project_components(
+    projects: &[(PathBuf, Project)],
+    policy: BuildPolicy,
+) -> anyhow::Result<Vec<PathBuf>> {
+    let resolve = |(directory, project): &(PathBuf, Project)| project_component(directory, project, policy);
+    if !projects.iter().all(|(_, project)| project.language.is_javascript()) {
+        return projects.iter().map(resolve).collect();
+    }
+    let mut components = Vec::new();
+    for group in projects.chunks(CONCURRENT_BUILDS_MAX) {
+        std::thread::scope(|scope| {
+            let builds = Vec::from_iter(group.iter().map(|project| scope.spawn(|| resolve(project))));
+            for build in builds {
+                components.push(build.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?);
+            }
+            anyhow::Ok(())
+        })?;
+    }
+    Ok(components)
 }
 
 #[cfg(test)]

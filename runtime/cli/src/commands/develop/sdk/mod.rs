@@ -10,7 +10,7 @@ use anyhow::ensure;
 use clap::{Args, Subcommand};
 use serde_json::json;
 
-pub(super) use self::files::{PROGRAM_FILE, files};
+pub(super) use self::files::{PROGRAM_FILE, SDK, files};
 use self::plan::UpdatePlan;
 pub(super) use self::record::{RECORD_FILE, SdkRecord};
 use crate::global::Global;
