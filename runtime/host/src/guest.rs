@@ -18,7 +18,7 @@ use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;
 use crate::gateway::ObjectGateway;
-use crate::handler::gateway::GatewayRequest;
+use crate::gateway_request::GatewayRequest;
 use crate::limiter::StoreLimiter;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel};

@@ -1,6 +1,6 @@
 //! A warm instance of a workload, which runs one call at a time.
 
-pub(crate) mod gateway;
+mod gateway;
 mod streamed;
 
 use std::collections::BTreeMap;

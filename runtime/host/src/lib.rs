@@ -15,8 +15,9 @@
 //! - Admission: [`host`], built on `artifacts` (disk storage), `compile`, `resident_memory`, `compile_child`,
 //!   `memory_image`, `engine` and `loader`.
 //! - Workloads: [`handler`], [`call`] and [`stop`], plus `http`, `streams`, [`fields`], `wasi` and
-//!   [`outgoing`] for HTTP components, and `objects` for gateways. These are built on `guest`, `imports`,
-//!   `limiter`, `memory`, `cpu_time`, `slots`, `ticker`, `scheduler`, `background`, [`logs`] and `bindings`.
+//!   [`outgoing`] for HTTP components, and `gateway_request` and `objects` for gateways. These are built on
+//!   `guest`, `imports`, `limiter`, `memory`, `cpu_time`, `slots`, `ticker`, `scheduler`, `background`,
+//!   [`logs`] and `bindings`.
 //! - State access, under the rules of [`shardloom_objects`]: `transaction_slot`, and the import adapters
 //!   `plain_store`, `buckets`, `keyvalue`, `timers` (with `clock`), `messages` (with `recipients`), `expiry`,
 //!   `erasure`, `ranges`, `sockets`, `discard`, and `queries` and `feed` (with `gateway`).
@@ -61,6 +62,7 @@ mod erasure;
 mod expiry;
 mod feed;
 mod function_cache;
+mod gateway_request;
 mod guest;
 mod http;
 mod imports;
@@ -104,14 +106,15 @@ pub use declared::{
     DeclarationError, DeclaredSettings, SCOPE_SECTION, declared_methods, declared_migrations, recorded_scope,
 };
 pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
+pub use gateway_request::{
+    BodySink, GatewayRequest, ObjectCall, ObjectCallFailure, ObjectInvoker, Responder,
+};
 pub use guest::InstanceInfo;
-pub use handler::gateway::{BodySink, GatewayRequest, Responder};
 pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHandler};
 pub use host::{AdmitError, AdmittedComponent, Host, HostError, LoadError};
 pub use limits::{Limits, LimitsError};
 pub use logs::{ErrorTail, GuestLine, LogLevel, LogSink, SharedLog};
 pub use memory::{has_spare_guest_memory, is_guest_memory_low, is_stateless_memory_low, set_memory_limit};
-pub use objects::{ObjectCall, ObjectCallFailure, ObjectInvoker};
 pub use options::{CompileLimits, Compiler, HostOptions};
 pub use outgoing::{
     BODY_BUFFER_BYTES_MAX, OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts,

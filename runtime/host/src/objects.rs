@@ -2,48 +2,11 @@
 
 use std::sync::Arc;
 
-use futures::future::BoxFuture;
 use wasmtime::component::{Accessor, HasSelf};
 
 use crate::bindings::objects::shardloom::shard::objects as wit;
+use crate::gateway_request::{ObjectCall, ObjectCallFailure};
 use crate::guest::Guest;
-use crate::outgoing::RequestSlot;
-
-/// A gateway's call to an object. Nothing in it has been validated.
-#[derive(Debug)]
-pub struct ObjectCall {
-    pub workload: String,
-    pub key: String,
-    pub method: String,
-    /// The user for whom the gateway acts, or empty for an anonymous visitor.
-    pub subject: String,
-    pub is_query: bool,
-    pub headers: Vec<(String, String)>,
-    /// The URL parameters other than the key and the method.
-    pub parameters: Vec<(String, String)>,
-    pub body: Vec<u8>,
-}
-
-/// The client API's response to a call that has not succeeded.
-#[derive(Debug)]
-pub struct ObjectCallFailure {
-    pub status: u16,
-    pub headers: Vec<(String, String)>,
-    pub body: Vec<u8>,
-}
-
-/// Checks and executes the calls that a gateway makes while it serves one request.
-pub trait ObjectInvoker: Send + Sync {
-    /// Returns the body of the reply. The call must hold `slot` while it runs.
-    ///
-    /// # Cancel safety
-    /// Dropping the future abandons the call, which may already have started.
-    fn invoke(
-        self: Arc<Self>,
-        call: ObjectCall,
-        slot: RequestSlot,
-    ) -> BoxFuture<'static, Result<Vec<u8>, ObjectCallFailure>>;
-}
 
 impl wit::Host for Guest {}
 

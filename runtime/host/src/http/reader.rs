@@ -17,7 +17,7 @@ use super::{body_error_message, no_response, reply_from_head};
 use crate::call::{CallError, Reply, ReplyLimits};
 use crate::cpu_time::CpuClock;
 use crate::fields;
-use crate::handler::gateway::Responder;
+use crate::gateway_request::Responder;
 use crate::stop::LimitHit;
 use crate::streams::BodyPart;
 
