@@ -433,7 +433,8 @@ async fn check_compatibility(
             "{name} imports `{import}` but has no HTTP grant, so its outgoing requests will be denied. Add \
              --grant http:HOST for each host that it needs to reach"
         )),
-        (None, false) => {
+        // A gateway's manifest may have a grant that its current code does not use.
+        (None, false) if !spec.is_gateway() => {
             return bad_request(format!(
                 "{name} does not import an interface for outgoing HTTP: remove its HTTP grants"
             ));
