@@ -72,7 +72,7 @@ class InnerTarget {
       key: checkUnicode("key", keyText(this.key)),
       method,
       subject: checkSubject(options.subject),
-      options: isPlain ? PLAIN_CALL : { kind: body === undefined ? "query" : "call", headers: headersOf(options, idempotencyKey), parameters: [] },
+      options: isPlain ? PLAIN_CALL : { kind: body === undefined ? "query" : "call", headers: headersOf(options, idempotencyKey) },
       body: body ?? "",
       signal: options.signal,
     };

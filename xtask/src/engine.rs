@@ -20,7 +20,7 @@ const OUTPUTS: &str = "sdk/javascript/engine";
 const MODULES: [(&str, &str, &str); 2] =
     [("shardloom-engine", "release", "quickjs.bin"), ("shardloom-engine-linker", "small", "linker.bin")];
 
-/// The crate brings its own headers. Its build script defines `EMSCRIPTEN`, which selects dispatch by `switch`.
+/// The crate brings its own headers, and selects dispatch by `switch`, which is faster in WebAssembly.
 const C_FLAGS: &str = "-target wasm32-wasi -nostdlibinc -mcpu=generic+simd128 -g0 -w -fno-stack-protector \
                        -fno-sanitize=undefined -ffunction-sections -fdata-sections";
 

@@ -41,8 +41,6 @@ pub struct ObjectCall {
     pub subject: String,
     pub is_query: bool,
     pub headers: Vec<(String, String)>,
-    /// The URL parameters other than the key and the method.
-    pub parameters: Vec<(String, String)>,
     pub body: Vec<u8>,
 }
 

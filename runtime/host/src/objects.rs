@@ -17,11 +17,11 @@ impl wit::HostWithStore<Guest> for HasSelf<Guest> {
         key: String,
         method: String,
         subject: String,
-        wit::Options { kind, headers, parameters }: wit::Options,
+        wit::Options { kind, headers }: wit::Options,
         body: Vec<u8>,
     ) -> Result<Vec<u8>, wit::Failure> {
         let is_query = matches!(kind, wit::Kind::Query);
-        let call = ObjectCall { workload, key, method, subject, is_query, headers, parameters, body };
+        let call = ObjectCall { workload, key, method, subject, is_query, headers, body };
         let reply = accessor.with(|mut access| {
             let guest = access.get();
             let invoker = Arc::clone(&guest.gateway_request.as_ref()?.objects);

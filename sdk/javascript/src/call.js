@@ -200,25 +200,28 @@ export class Call {
    */
   wait(operation) {
     this.#pending++;
-    return new Promise((resolve, reject) => {
-      operation.then(
-        (value) => (this.noteWait(), this.#deliver(resolve, value)),
-        (error) => this.#deliver(reject, error),
-      );
-    });
+    return operation.then(
+      (value) => this.#deliver(value, false),
+      (error) => this.#deliver(error, true),
+    );
   }
 
   /**
    * Time has passed during the operation, so housekeeping runs first.
    *
    * @template T
-   * @param {(outcome: T) => void} settle
    * @param {T} outcome
+   * @param {boolean} hasFailed
+   * @param {boolean} [isHousekeepingDone]
+   * @returns {T | Promise<T>}
    */
-  #deliver(settle, outcome) {
-    const busy = this.hasEnded ? undefined : runHousekeeping();
-    if (busy !== undefined) busy.then(() => this.#complete() && settle(outcome));
-    else if (this.#complete()) settle(outcome);
+  #deliver(outcome, hasFailed, isHousekeepingDone = this.hasEnded) {
+    if (!hasFailed) this.noteWait();
+    const busy = isHousekeepingDone ? undefined : runHousekeeping();
+    if (busy !== undefined) return busy.then(() => this.#deliver(outcome, hasFailed, true));
+    if (!this.#complete()) return new Promise(() => {});
+    if (hasFailed) throw outcome;
+    return outcome;
   }
 
   /** Returns whether the operation's result should be delivered. */

@@ -22,7 +22,7 @@ export { decode } from "./utf8.js";
  */
 
 /** @type {host.Options} */
-export const PLAIN_CALL = { kind: "call", headers: [], parameters: [] };
+export const PLAIN_CALL = { kind: "call", headers: [] };
 
 /**
  * Returns the body of the object's reply. If the node reports a failure, rejects with an error that has it as its `payload`.

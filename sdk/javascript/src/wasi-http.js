@@ -122,11 +122,15 @@ const isWhole = (body) => typeof body === "string" || body instanceof Uint8Array
 function headOf(incoming) {
   const method = incoming.getMethod();
   const scheme = incoming.getScheme();
+  const authority = incoming.getAuthority() || "localhost";
+  const headers = pairsOf(incoming);
+  // wasi:http hides this header.
+  if (firstValue(headers, "host") === undefined) headers.unshift(["host", authority]);
   return {
     method: method.tag === "other" ? method.val : method.tag.toUpperCase(),
-    origin: `${scheme?.val ?? scheme?.tag.toLowerCase() ?? "http"}://${incoming.getAuthority() || "localhost"}`,
+    origin: `${scheme?.val ?? scheme?.tag.toLowerCase() ?? "http"}://${authority}`,
     target: incoming.getPathWithQuery() ?? "/",
-    headers: pairsOf(incoming),
+    headers,
   };
 }
 

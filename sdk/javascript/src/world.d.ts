@@ -257,7 +257,6 @@ declare module "shardloom:shard/objects@0.1.0" {
   export interface Options {
     kind: "call" | "query";
     headers: [string, string][];
-    parameters: [string, string][];
   }
 
   /** The payload of the error with which `invoke` rejects. The body is a problem, as JSON. */

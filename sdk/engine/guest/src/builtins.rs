@@ -1,7 +1,7 @@
 //! The module `#engine`. `sdk/javascript/src/engine.d.ts` documents it.
 
 use crate::value::{Result, Value, atom, type_error};
-use crate::{channels, host, jobs, native, snapshot};
+use crate::{build_io, channels, host, jobs, native};
 
 type Function = fn(&Value) -> Result;
 
@@ -15,8 +15,8 @@ const FUNCTIONS: [(&str, Function); 9] = [
     }),
     ("hasJobs", |_| Ok(Value::boolean(jobs::has_jobs()))),
     ("setHooks", |hooks| jobs::set_hooks(hooks).map(|()| Value::UNDEFINED)),
-    ("takeBuildInput", |_| Value::bytes(&snapshot::take_input())),
-    ("setBuildOutput", |text| text.with_utf8(snapshot::set_output).map(|()| Value::UNDEFINED)),
+    ("takeBuildInput", |_| Value::bytes(&build_io::take_input())),
+    ("setBuildOutput", |text| text.with_utf8(build_io::set_output).map(|()| Value::UNDEFINED)),
     ("fillAtBuild", |bytes| match host::IS_BUILDING.get() {
         true => bytes.with_bytes(host::fill_at_build).map(|()| bytes.clone()),
         false => Err(type_error("the build has ended")),

@@ -4,12 +4,13 @@ use std::cell::{Cell, RefCell};
 
 use shardloom_engine_abi::{Export, SLOT_COUNT};
 
-use crate::flat::{flatten, unflatten};
+use crate::flat::unflatten;
 use crate::heap::{Arena, Block};
-use crate::host::{self, Slots};
+use crate::host::Slots;
 use crate::imports::parameters_of;
 use crate::lift::lift;
 use crate::lower::Lowering;
+use crate::results::lower_result;
 use crate::value::{Result, Value, type_error};
 use crate::world::world;
 use crate::{handles, jobs, tasks};
@@ -70,13 +71,6 @@ extern "C" fn free_result() {
     RESULT.take();
 }
 
-pub(crate) fn return_from_task(export: &Export, outcome: Result) {
-    let (_lowering, mut slots) = lower_result(export, outcome);
-    if let Some(task_return) = export.task_return {
-        host::call_with_slots(task_return, &mut slots);
-    }
-}
-
 fn lift_arguments(export: &Export) -> Result<Vec<Value>> {
     let signature = &export.signature;
     let (slots, size) = (SLOTS.get(), world().types[signature.parameters].size);
@@ -91,26 +85,4 @@ fn lift_arguments(export: &Export) -> Result<Vec<Value>> {
     let memory = arena.allocate(size);
     unflatten(signature.parameters, &slots, memory);
     lift_all(memory)
-}
-
-/// Traps if the outcome does not fit the export's type.
-fn lower_result(export: &Export, outcome: Result) -> (Lowering, Slots) {
-    let (lowering, mut slots) = (Lowering::new(), [0; SLOT_COUNT]);
-    let lowered = match export.signature.result {
-        None => outcome.map(drop),
-        Some(ty) => {
-            let memory = lowering.allocate(ty);
-            slots[0] = memory.as_ptr() as u64;
-            let lowered = lowering.lower_outcome(ty, outcome, memory);
-            if export.signature.is_result_flat {
-                flatten(ty, memory, &mut slots);
-            }
-            lowered
-        }
-    };
-    if let Err(thrown) = lowered {
-        jobs::abort(thrown);
-    }
-    lowering.transfer_handles();
-    (lowering, slots)
 }

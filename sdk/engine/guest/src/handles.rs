@@ -6,7 +6,8 @@ use std::ptr;
 use rquickjs_sys::{self as qjs, JSClassID, JSRuntime, JSValue};
 use shardloom_engine_abi::{CoreFunction, Endpoint};
 
-use crate::value::{Result, Value, atom, check, context, runtime, type_error};
+use crate::realm::{context, runtime};
+use crate::value::{Result, Value, atom, check, type_error};
 use crate::world::world;
 use crate::{host, native};
 

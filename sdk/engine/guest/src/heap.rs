@@ -8,7 +8,7 @@ use std::{process, slice};
 use bumpalo::Bump;
 use rquickjs_sys as qjs;
 
-use crate::value::runtime;
+use crate::realm::runtime;
 
 /// The alignment of `malloc`.
 const MALLOC_ALIGNMENT: usize = 16;
@@ -104,7 +104,6 @@ impl Arena {
         unsafe { slice::from_raw_parts_mut(words.as_mut_ptr().cast(), size) }
     }
 
-    #[expect(clippy::mut_from_ref, reason = "each call returns other memory")]
     pub(crate) fn copy(&self, bytes: &[u8]) -> &mut [u8] {
         self.0.alloc_slice_copy(bytes)
     }

@@ -5,13 +5,10 @@ use shardloom_engine_abi::{Endpoint, Field, Import, Resource, SLOT_COUNT, Shape,
 use crate::flat::{flatten, unflatten};
 use crate::lift::lift_result;
 use crate::lower::Lowering;
-use crate::tasks::{self, Operation};
+use crate::tasks::{self, Operation, RETURNED};
 use crate::value::{Result, Value, error, type_error};
 use crate::world::world;
 use crate::{handles, host, native};
-
-/// The state of a subtask that has returned. Earlier states are smaller, and cancelled ones larger.
-pub(crate) const RETURNED: u32 = 2;
 
 pub(crate) fn define_modules() -> Result<()> {
     let world = world();

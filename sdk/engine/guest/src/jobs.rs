@@ -7,7 +7,8 @@ use std::{process, ptr};
 
 use rquickjs_sys::{self as qjs, JSAtom, JSContext, JSRuntime, JSValue};
 
-use crate::value::{Result, Value, atom, exception, runtime};
+use crate::realm::runtime;
+use crate::value::{Result, Value, atom, exception};
 
 unsafe extern "C" {
     /// From the patch `async-context`.

@@ -6,7 +6,8 @@ use std::{mem, slice};
 
 use rquickjs_sys::{self as qjs, JSContext, JSModuleDef, JSValue};
 
-use crate::value::{Result, Value, check, context, exception};
+use crate::realm::context;
+use crate::value::{Result, Value, check, exception};
 
 /// Takes `this` and the arguments. Missing arguments are `undefined`, up to the function's length.
 type Body = &'static dyn Fn(&Value, &[Value]) -> Result;

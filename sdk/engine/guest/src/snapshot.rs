@@ -4,13 +4,14 @@
 //! One instance compiles the module, and another evaluates its bytecode, so that the snapshot has none of the
 //! compiler's garbage.
 
-use std::cell::RefCell;
 use std::ffi::{c_int, c_void};
 use std::{ptr, slice};
 
 use rquickjs_sys::{self as qjs, JSRuntime};
 
-use crate::value::{self, Result, Value, atom, check, context, error, exception, runtime};
+use crate::build_io::{self, Input, set_output, take_input};
+use crate::realm::{self, context, runtime};
+use crate::value::{Result, Value, atom, check, error, exception};
 use crate::{builtins, channels, exports, handles, host, imports, jobs, world};
 
 /// The size of the stack in linear memory, which starts at address 0. This is the linker's default.
@@ -23,84 +24,37 @@ unsafe extern "C" {
     fn JS_FreezeHeap(runtime: *mut JSRuntime);
 }
 
-thread_local! {
-    static INPUTS: RefCell<Vec<Vec<u8>>> = const { RefCell::new(Vec::new()) };
-    static OUTPUT: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
-}
-
-/// Adds an input, and returns its address. Inputs are taken in the reverse order.
-#[unsafe(no_mangle)]
-extern "C" fn input(length: usize) -> *mut u8 {
-    INPUTS.with_borrow_mut(|inputs| inputs.push_mut(vec![0; length]).as_mut_ptr())
-}
-
-#[unsafe(no_mangle)]
-extern "C" fn output_address() -> *const u8 {
-    OUTPUT.with_borrow(|output| output.as_ptr())
-}
-
-#[unsafe(no_mangle)]
-extern "C" fn output_length() -> usize {
-    OUTPUT.with_borrow(Vec::len)
-}
-
 #[unsafe(no_mangle)]
 extern "C" fn stack_bytes() -> usize {
     STACK_BYTES
 }
 
-/// An input that is cleared on drop, because freed memory would otherwise stay in the snapshot.
-pub(crate) struct Input(Vec<u8>);
-
-impl std::ops::Deref for Input {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.0
-    }
-}
-
-impl Drop for Input {
-    fn drop(&mut self) {
-        self.0.fill(0);
-        std::hint::black_box(&self.0);
-    }
-}
-
-pub(crate) fn take_input() -> Input {
-    Input(INPUTS.with_borrow_mut(Vec::pop).unwrap_or_default())
-}
-
-pub(crate) fn set_output(bytes: &[u8]) {
-    OUTPUT.set(bytes.to_vec());
-}
-
 /// Takes the seed of the hash tables, and the world's description.
 #[unsafe(no_mangle)]
 extern "C" fn initialize() -> bool {
-    unsafe extern "C" fn seed(_: *mut c_void, address: *mut u8, length: qjs::size_t) -> c_int {
-        // SAFETY: QuickJS passes a buffer of this length.
-        let buffer = unsafe { slice::from_raw_parts_mut(address, length as usize) };
-        INPUTS.with_borrow(|inputs| {
-            let seed = inputs.last().into_iter().flatten().cycle();
-            buffer.iter_mut().zip(seed).for_each(|(byte, seed)| *byte = *seed);
-        });
+    unsafe extern "C" fn read_seed(seed: *mut c_void, address: *mut u8, length: qjs::size_t) -> c_int {
+        // SAFETY: QuickJS passes the options' seed, and a buffer of this length. Only a new runtime and a new
+        // context call this function.
+        let (seed, buffer) =
+            unsafe { (&*seed.cast::<Input>(), slice::from_raw_parts_mut(address, length as usize)) };
+        buffer.iter_mut().zip(seed.iter().cycle()).for_each(|(byte, seed)| *byte = *seed);
         0
     }
+    let seed = take_input();
     let options = qjs::JSRuntimeOptions {
         version: qjs::JS_RUNTIME_OPTIONS_VERSION as c_int,
         malloc_functions: ptr::null(),
         malloc_opaque: ptr::null_mut(),
-        random_bytes: Some(seed),
-        random_opaque: ptr::null_mut(),
+        random_bytes: Some(read_seed),
+        random_opaque: ptr::from_ref(&seed).cast_mut().cast(),
     };
     // SAFETY: creating the first runtime and context cannot fail, because memory is still plentiful.
     unsafe {
         let runtime = qjs::JS_NewRuntime3(&options);
         qjs::JS_SetMaxStackSize(runtime, (STACK_BYTES - STACK_RESERVE_BYTES) as qjs::size_t);
-        value::set_context(qjs::JS_NewContext(runtime));
+        realm::set(runtime, qjs::JS_NewContext(runtime));
     }
-    drop(take_input());
+    drop(seed);
     step(|| {
         let description = postcard::from_bytes(&take_input());
         world::bind(description.map_err(|_| error("the engine and its linker are from different builds"))?);
@@ -163,8 +117,7 @@ extern "C" fn evaluate() -> bool {
 /// Prepares the memory for its snapshot.
 #[unsafe(no_mangle)]
 extern "C" fn freeze() {
-    INPUTS.take();
-    OUTPUT.take();
+    build_io::clear();
     host::IS_BUILDING.set(false);
     // SAFETY: no JavaScript is running.
     unsafe {

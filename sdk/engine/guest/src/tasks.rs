@@ -10,10 +10,10 @@ use std::ffi::c_int;
 use rquickjs_sys::{self as qjs, JSContext, JSValue};
 use shardloom_engine_abi::{CoreFunction, Export, Waiting};
 
-use crate::imports::RETURNED;
-use crate::value::{Result, Value, context, error, type_error};
+use crate::realm::context;
+use crate::value::{Result, Value, error, type_error};
 use crate::world::world;
-use crate::{exports, handles, host, jobs, native};
+use crate::{handles, host, jobs, native, results};
 
 /// What an export or its callback returns. `WAIT` has a waitable set above its four lowest bits.
 const EXIT: u32 = 0;
@@ -21,6 +21,9 @@ const WAIT: u32 = 2;
 /// The events from a subtask, a stream or a future. A request to cancel the task is not among them, and is
 /// ignored.
 const OPERATION_EVENTS: std::ops::RangeInclusive<u32> = 1..=5;
+
+/// The state of a subtask that has returned. Earlier states are smaller, and cancelled ones larger.
+pub(crate) const RETURNED: u32 = 2;
 
 pub(crate) enum Operation {
     Subtask,
@@ -111,7 +114,7 @@ fn proceed(index: usize) -> u32 {
     if let Some(outcome) = outcome
         && let Some((export, _)) = with_task(index, |task| task.result.take())
     {
-        exports::return_from_task(export, outcome);
+        results::return_from_task(export, outcome);
     }
     handles::drop_collected();
     RUNNING.set(None);

@@ -3,32 +3,14 @@
 //! Every unsafe block here passes the only context, and values that this type keeps alive.
 #![expect(clippy::undocumented_unsafe_blocks, reason = "the module's comment covers all of them")]
 
-use std::cell::Cell;
 use std::ffi::{CString, c_int, c_void};
 use std::mem::ManuallyDrop;
 use std::{ptr, slice};
 
-use rquickjs_sys::{self as qjs, JSAtom, JSContext, JSRuntime, JSValue};
+use rquickjs_sys::{self as qjs, JSAtom, JSRuntime, JSValue};
 
 use crate::heap::Block;
-
-thread_local! {
-    static RUNTIME: Cell<*mut JSRuntime> = const { Cell::new(ptr::null_mut()) };
-    static CONTEXT: Cell<*mut JSContext> = const { Cell::new(ptr::null_mut()) };
-}
-
-pub(crate) fn set_context(context: *mut JSContext) {
-    CONTEXT.set(context);
-    RUNTIME.set(unsafe { qjs::JS_GetRuntime(context) });
-}
-
-pub(crate) fn runtime() -> *mut JSRuntime {
-    RUNTIME.get()
-}
-
-pub(crate) fn context() -> *mut JSContext {
-    CONTEXT.get()
-}
+use crate::realm::{context, runtime};
 
 /// The error is the thrown value.
 pub(crate) type Result<T = Value> = std::result::Result<T, Value>;

@@ -13,7 +13,7 @@ use wit_parser::{
 };
 
 use crate::glue::Glue;
-use crate::types::Types;
+use crate::layouts::Types;
 
 /// Applies to asynchronous functions. The others stay synchronous.
 const CALLBACK: ManglingAndAbi = ManglingAndAbi::Legacy(LiftLowerAbi::AsyncCallback);

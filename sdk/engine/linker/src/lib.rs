@@ -3,8 +3,8 @@
 
 mod bindings;
 mod glue;
+mod layouts;
 mod snapshot;
-mod types;
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;

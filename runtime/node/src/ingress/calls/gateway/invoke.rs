@@ -21,17 +21,13 @@ use crate::server::NodeServer;
 /// Returns the size of the parts of a call that an HTTP request would have in its head.
 pub(super) fn head_bytes(call: &ObjectCall) -> usize {
     let names = [&call.workload, &call.key, &call.method, &call.subject];
-    let pairs = call.headers.iter().chain(&call.parameters);
-    let pair_bytes = pairs.map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len());
+    let pair_bytes = call.headers.iter().map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len());
     names.into_iter().map(String::len).chain(pair_bytes).sum()
 }
 
 /// Makes the checks that parsing makes of an HTTP request, and returns the call's headers.
 pub(super) fn parse(call: &ObjectCall, limits: &Limits) -> Result<HeaderMap, Problem> {
     let bad_request = |message: String| Problem::new(Code::BadRequest, message);
-    if !call.parameters.is_empty() {
-        return Err(calls::unexpected_parameters());
-    }
     calls::check_key(&call.key, limits)?;
     let bytes_max = limits.header_bytes_max;
     if (head_bytes(call) - call.key.len()) as u64 > bytes_max {
