@@ -2,7 +2,6 @@
 
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
 
 /** The packages that implement globals. They mention globals and locale methods that they do not need. */
 export const POLYFILLS = /node_modules[\\/](core-js-pure|web-streams-polyfill|urlpattern-polyfill|pako|@exodus[\\/]bytes)[\\/]/;
@@ -12,7 +11,7 @@ const ENCODINGS = /@exodus[\\/]bytes[\\/]/;
 
 /** Replaces the UTF-8 codec behind `TextEncoder` and `TextDecoder`, which is interpreted, with the SDK's. */
 const UTF8_CODEC = `
-import { decode, encode as encodeLossy } from ${JSON.stringify(fileURLToPath(new URL("../src/utf8.js", import.meta.url)))};
+import { decode, encode as encodeLossy } from "#engine";
 import { decodeFast as decodeInvalid, encode as encodeStrict } from "./utf8.js";
 export const decodeFast = (bytes, isLoose) => decode(bytes) ?? decodeInvalid(bytes, isLoose);
 export const encode = (text, isLoose) => (isLoose ? encodeLossy(text) : encodeStrict(text, false));

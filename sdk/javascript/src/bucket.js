@@ -3,12 +3,13 @@
 import { increment } from "wasi:keyvalue/atomics@0.2.0-draft2";
 import { open } from "wasi:keyvalue/store@0.2.0-draft2";
 
+import { decode, encode } from "#engine";
+
 import { bytesOf } from "./bytes.js";
 import { ServerError } from "./http-error.js";
 import { readRange } from "./ranges.js";
 import { rowsOf, scanOf } from "./scan.js";
 import { expectCall } from "./starting.js";
-import { decode, encode } from "./utf8.js";
 import { Expiry, wordsOf } from "./write.js";
 
 /**

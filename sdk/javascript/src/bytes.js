@@ -1,6 +1,6 @@
 // Text stands for its UTF-8 wherever bytes are taken.
 
-import { encode } from "./utf8.js";
+import { encode } from "#engine";
 
 /** Text as its UTF-8, bytes as they are. */
 export function bytesOf(value) {

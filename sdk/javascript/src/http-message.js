@@ -1,11 +1,12 @@
 // A request as a handler gets it, and the response that it makes.
 
+import { decode } from "#engine";
+
 import { bytesOf } from "./bytes.js";
 import { headerPairs } from "./header-pairs.js";
 import { HttpError } from "./http-error.js";
 import { parameterOf } from "./parameters.js";
 import { askerOf, frameOf, senderOf, socketOf } from "./sender.js";
-import { decode } from "./utf8.js";
 
 /** One request, with its body. */
 export class Request {

@@ -1,5 +1,7 @@
 // Components of wasi:http in JavaScript: what a guest exports, and what it works with. README.md shows it at work.
 
+import { decode, encode } from "#engine";
+
 import { bucket } from "./bucket.js";
 import { readAll } from "./chunks.js";
 import { FetchError } from "./fetch-error.js";
@@ -7,7 +9,6 @@ import { HttpError, ServerError } from "./http-error.js";
 import { Request, Response } from "./http-message.js";
 import { log } from "./log.js";
 import { setting } from "./setting.js";
-import { decode, encode } from "./utf8.js";
 import { handlerOf } from "./wasi-http.js";
 import { crypto } from "./web/crypto.js";
 

@@ -1,5 +1,7 @@
 // Shard handlers in JavaScript: what a guest exports, and what it works with. README.md shows it at work.
 
+import { decode, encode } from "#engine";
+
 import { bytesOf, isBytes } from "./bytes.js";
 import { fail } from "./fail.js";
 import { Conflict, Failed, Failure, Invalid, NotFound } from "./failure.js";
@@ -10,7 +12,6 @@ import { place } from "./place.js";
 import { askerOf, frameOf, senderOf, socketOf } from "./sender.js";
 import { setting } from "./setting.js";
 import { state } from "./state.js";
-import { decode, encode } from "./utf8.js";
 
 export { call, internal, query } from "./class/decorators.js";
 export { Durable } from "./class/durable.js";

@@ -8,7 +8,7 @@ import { currentCall } from "./call.js";
 import { RequestQueue } from "./request-queue.js";
 import { expectCall } from "./starting.js";
 
-export { decode } from "./utf8.js";
+export { decode } from "#engine";
 
 /**
  * @typedef {object} InnerCall

@@ -3,8 +3,9 @@
 import { exit } from "wasi:cli/exit@0.2.0";
 import { getStderr } from "wasi:cli/stderr@0.2.0";
 
+import { encode } from "#engine";
+
 import { described } from "./described.js";
-import { encode } from "./utf8.js";
 
 /** Bytes that the interface takes at once. */
 const WRITE_BYTES_MAX = 4096;

@@ -2,12 +2,13 @@
 
 import * as store from "shardloom:shard/store@0.1.0";
 
+import { decode } from "#engine";
+
 import { bytesOf } from "./bytes.js";
 import { Failed } from "./failure.js";
 import { readRange } from "./ranges.js";
 import { rowsOf, scanOf } from "./scan.js";
 import { expectCall } from "./starting.js";
-import { decode } from "./utf8.js";
 import { Expiry, WRITTEN, refusalOf, written } from "./write.js";
 
 /** One key with its value. */

@@ -403,3 +403,46 @@ test("serveFetch passes the configuration, and commits the writes of waitUntil",
   assert.equal((await fetch(`${node}/w/buffered/key/later`, { method: "POST" })).status, 204);
   assert.equal(await (await fetch(`${node}/w/buffered/key/stored`)).text(), "calm \ufffd");
 });
+
+let engineDeployed;
+
+/** Calls `deployed/engine.ts`, which the first call deploys. */
+async function callEngine(method, argument = null) {
+  await (engineDeployed ??= deploy("engine"));
+  const response = await fetch(`${node}/v1/call/engine/key?method=${method}`, { method: "POST", body: JSON.stringify(argument) });
+  assert.equal(response.status, 200, `${method} ${argument}: ${await response.clone().text()}`);
+  return response.json();
+}
+
+/** Returns a function that picks items reproducibly. */
+function picker(seed) {
+  return (items) => items[(seed = (seed * 48_271) % 2_147_483_647) % items.length];
+}
+
+test("every recursion in the engine ends in a catchable error", async () => {
+  const { ways, overflows } = await callEngine("names");
+  for (const name of overflows) assert.match(await callEngine("overflow", name), /^(Range|Syntax)Error$/, name);
+  const pick = picker(99);
+  const mixtures = Array.from({ length: 20 }, () => [pick(ways), pick(ways), pick(ways)]);
+  for (const mixture of [...ways.map((way) => [way]), ...mixtures]) {
+    const { error, depth } = await callEngine("recurse", mixture);
+    assert.ok(error === "RangeError" && depth > 300, `${mixture}: ${error} at depth ${depth}`);
+  }
+});
+
+test("large calls, stacks and failed allocations are as in V8", async () => {
+  assert.deepEqual(await callEngine("spread"), [119_999, 120_000]);
+  const [builtIn, derived] = await callEngine("stack");
+  assert.match(builtIn, /^TypeError: bad input\n {4}at stack \(test\/deployed\/engine\.ts:\d+\)$/);
+  assert.match(derived, /^Error: no\n {4}at /);
+  assert.equal(await callEngine("tooLong"), "InternalError");
+});
+
+test("an anchored pattern is tried only at the start, and matches as in V8", async () => {
+  assert.equal(await callEngine("tokenize"), 100_000);
+  const pick = picker(7);
+  const term = (depth) => pick(depth === 0 ? ["^", "^a", "a", "b", ""] : ["(", "(?:", "(?!"].map((open) => `${open}${pattern(depth - 1)})${open === "(?!" ? "" : pick(["", "", "?", "??", "+", "{0}"])}`));
+  const pattern = (depth) => Array.from({ length: pick([1, 1, 2, 3]) }, () => term(depth) + term(0)).join("|");
+  const cases = Array.from({ length: 2000 }, () => [pattern(pick([0, 1, 2])), pick(["", "g", "m", "gm", "y"]), pick(["ab", "ba", "b\nab", "cab", ""])]);
+  assert.deepEqual(await callEngine("match", cases), cases.map(([source, flags, text]) => text.replace(new RegExp(source, flags), "<$&>")));
+});

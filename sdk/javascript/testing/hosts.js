@@ -4,9 +4,10 @@ import { existsSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { fileURLToPath } from "node:url";
 
+import { decode } from "#engine";
+
 import { readTextFile } from "../bin/text-files.js";
 import { bytesOf } from "../src/bytes.js";
-import { decode } from "../src/utf8.js";
 import { Response, failing, outgoing } from "./http.js";
 import { INNER_HOST, innerResponse } from "./inner-calls.js";
 import { testDirectory } from "./project.js";

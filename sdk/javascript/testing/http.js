@@ -1,6 +1,7 @@
 // wasi:http 0.3 in memory: its classes as a guest on QuickJS sees them, and how a test makes and reads them.
 
-import { encode } from "../src/utf8.js";
+import { encode } from "#engine";
+
 import { HOP_BY_HOP } from "../src/header-pairs.js";
 import { bodyOf } from "./channels.js";
 

@@ -1,8 +1,9 @@
 // The stub that `world.object` returns. `object-types.d.ts` documents it.
 
+import { encode } from "#engine";
+
 import { checkSignal, encodeArguments, parseOptional } from "../src/class/encoding.js";
 import { headerPairs } from "../src/header-pairs.js";
-import { encode } from "../src/utf8.js";
 import { wellFormed } from "./well-formed.js";
 import { definitionOf } from "./class-host.js";
 import { ask, rows, text } from "./pipe.js";

@@ -1,7 +1,8 @@
 // The questions of a handler under test: what other workloads answer, and what comes of the replies of its own.
 
+import { decode } from "#engine";
+
 import { bytesOf } from "../src/bytes.js";
-import { decode } from "../src/utf8.js";
 
 /** Bytes of an answer, as on a node. */
 const ANSWER_BYTES_MAX = 1 << 20;

@@ -4,6 +4,8 @@
 import { randomFillSync } from "node:crypto";
 import { setImmediate as nextTask } from "node:timers/promises";
 
+import { decode, encode } from "#engine";
+
 import { bytesOf } from "../src/bytes.js";
 import { beginCall } from "../src/call.js";
 import { millisecondsOf } from "../src/class/duration.js";
@@ -13,7 +15,6 @@ import { handlerOf as fetchHandlerOf } from "../src/entry/fetch-exported.js";
 import { headerPairs } from "../src/header-pairs.js";
 import { RequestQueue } from "../src/request-queue.js";
 import { ROLLBACK_HEADER } from "../src/http-error.js";
-import { decode, encode } from "../src/utf8.js";
 import { wellFormed, wrapHandler, wrapResource } from "./well-formed.js";
 import { Bucket, CLOSED } from "./buckets.js";
 import { ClassHost, QUERY_HEADER } from "./class-host.js";

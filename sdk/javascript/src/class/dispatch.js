@@ -1,9 +1,10 @@
 // The shard handler of a class. `docs/design/classes.md` defines the calling convention.
 
+import { decode, encode } from "#engine";
+
 import { owningCall } from "../context.js";
 import { fail } from "../fail.js";
 import { Failed, Invalid } from "../failure.js";
-import { decode, encode } from "../utf8.js";
 import { TIMEOUTS_HEADER, WAKE, checkFields } from "./definition.js";
 import { expectExactIntegers, frameContent, parseArguments, stringify } from "./encoding.js";
 import { Background, socketsOf } from "./features.js";

@@ -1,8 +1,9 @@
 // The JSON encoding of arguments, results, events and state.
 
+import { decode } from "#engine";
+
 import { Invalid } from "../failure.js";
 import { NESTING_MAX, tooDeep } from "../nesting.js";
-import { decode } from "../utf8.js";
 import { TOO_DEEP, findChange, isPlain } from "./plain-values.js";
 
 /** Every integer of up to 15 digits survives parsing. */

@@ -1,7 +1,8 @@
 // `this.sockets`, and the handles of single sockets.
 
+import { decode } from "#engine";
+
 import * as host from "../sockets.js";
-import { decode } from "../utf8.js";
 import { frameContent, stringify } from "./encoding.js";
 import { sendEphemeralFrame } from "./features.js";
 

@@ -4,12 +4,13 @@
 
 import * as store from "shardloom:shard/store@0.1.0";
 
+import { decode, encode } from "#engine";
+
 import { bytesOf } from "../bytes.js";
 import { after } from "../expiry.js";
 import { prefixEnd, scanOf } from "../scan.js";
 import { expectCall } from "../starting.js";
 import { state as rows } from "../state.js";
-import { decode, encode } from "../utf8.js";
 import { millisecondsOf } from "./duration.js";
 import { stringify } from "./encoding.js";
 

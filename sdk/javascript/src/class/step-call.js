@@ -1,11 +1,12 @@
 // The callee's side of `step.call`: runs a method, and sends its outcome to the run in the same transaction.
 
+import { decode, encode } from "#engine";
+
 import { Failure, Invalid } from "../failure.js";
 import { isHostError } from "../host-errors.js";
 import { sendTo } from "../messages.js";
 import { senderOf } from "../sender.js";
 import { discard } from "../transaction.js";
-import { decode, encode } from "../utf8.js";
 import { parseArguments, parseOptional } from "./encoding.js";
 
 /** @typedef {import("shardloom:shard/handler@0.1.0").Reply} Reply */

@@ -1,8 +1,9 @@
 // `this.timer` and `this.timers`.
 
+import { decode } from "#engine";
+
 import { expectText } from "../bytes.js";
 import * as timers from "../timers.js";
-import { decode } from "../utf8.js";
 import { millisecondsOf } from "./duration.js";
 import { parseArguments } from "./encoding.js";
 import { expectTarget, stub } from "./stub.js";

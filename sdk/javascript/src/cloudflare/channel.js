@@ -4,8 +4,9 @@
 
 import manifest from "shardloom-cloudflare/manifest";
 
+import { decode } from "#engine";
+
 import { PLAIN_CALL, callObject } from "../inner-call.js";
-import { decode } from "../utf8.js";
 import { requestScope } from "./request-scope.js";
 import { unsupported } from "./unsupported.js";
 import { decodeMessage } from "./wire.js";

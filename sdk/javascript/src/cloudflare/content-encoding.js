@@ -1,9 +1,10 @@
 // Responses with `content-encoding`. Cloudflare compresses them when they leave, and decompresses them when they are read.
 // Compression is slow in an interpreter, so a body that is not compressed loses the header instead.
 
+import { decode } from "#engine";
+
 import { TAKE_CONTENT, readAll } from "../chunks.js";
 import { firstValue, removePairs } from "../header-pairs.js";
-import { decode } from "../utf8.js";
 import { decodeContent } from "../web/content-coding.js";
 import { Response } from "../web/response.js";
 

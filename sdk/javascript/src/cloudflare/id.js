@@ -6,8 +6,9 @@
 /// <reference lib="esnext.typedarrays" />
 /// <reference path="../crypto/interface.d.ts" />
 
+import { encode } from "#engine";
+
 import { callHost, randomKey } from "../crypto/host.js";
-import { encode } from "../utf8.js";
 
 const ID_DIGITS = 64;
 const UNIQUE_DIGITS = 56;

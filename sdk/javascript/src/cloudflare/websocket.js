@@ -4,7 +4,8 @@
 
 import manifest from "shardloom-cloudflare/manifest";
 
-import { decode, encode } from "../utf8.js";
+import { decode, encode } from "#engine";
+
 import { Event, EventTarget } from "../web/events.js";
 import { INTERNAL, defineInterface, viewOf } from "../web/webidl.js";
 import { deserialize, serialize } from "./serialization.js";

@@ -1,7 +1,8 @@
 // The calls from a Worker to its objects. A message is a serialized head, optionally followed by a newline and an HTTP body.
 
+import { decode, encode } from "#engine";
+
 import { TAKE_CONTENT, readAll } from "../chunks.js";
-import { decode, encode } from "../utf8.js";
 import { deserialize, serialize } from "./serialization.js";
 
 /** @typedef {{ name: string | undefined, url: string, method: string, headers: [string, string][], cf?: unknown }} RequestHead */

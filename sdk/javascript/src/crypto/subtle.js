@@ -4,7 +4,8 @@
 
 /** @import { Algorithm, Key, KeyData, KeyUsage } from "./types.js" */
 
-import { decode, encode } from "../utf8.js";
+import { decode, encode } from "#engine";
+
 import { defineInterface } from "../web/webidl.js";
 import { normalize } from "./algorithms.js";
 import { concat, toBuffer } from "./bytes.js";

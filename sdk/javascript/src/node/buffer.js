@@ -5,7 +5,7 @@
 
 import polyfill from "buffer/index.js";
 
-import { decode, encode } from "../utf8.js";
+import { decode, encode } from "#engine";
 
 export const Buffer = /** @type {BufferConstructor} */ (/** @type {unknown} */ (polyfill.Buffer));
 

@@ -1,7 +1,8 @@
 // `Blob` and `File`, held in memory.
 
+import { encode } from "#engine";
+
 import { concatenated } from "../chunks.js";
-import { encode } from "../utf8.js";
 import { byteStream } from "./byte-stream.js";
 import { decodeText } from "./decode-text.js";
 import { CLONE, defineInterface, expectArguments, isObject, toDictionary, toEnum, toUsvString, viewOf } from "./webidl.js";

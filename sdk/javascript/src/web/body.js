@@ -1,8 +1,9 @@
 // The body of a `Request` or a `Response`.
 
+import { encode } from "#engine";
+
 import { TAKE_CONTENT, readAll, sourceOf } from "../chunks.js";
 import { firstValue } from "../header-pairs.js";
-import { encode } from "../utf8.js";
 import { Blob, bytesOfBlob } from "./blob.js";
 import { byteStream, lockUnopened, takeUnopened, unopenedContent } from "./byte-stream.js";
 import { decodeLossy, decodeText, withoutBom } from "./decode-text.js";

@@ -2,7 +2,8 @@
 // `new Response(response.body, response)`, so a stream gets its controller when it is first read. This relies on the
 // internal slots of web-streams-polyfill, whose names start with an underscore.
 
-import { encode } from "../utf8.js";
+import { encode } from "#engine";
+
 import { ReadableStream } from "./streams.js";
 
 /** @typedef {string | import("../chunks.js").Content} Content */

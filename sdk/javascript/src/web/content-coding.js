@@ -1,7 +1,8 @@
 // The content codings of responses, for `fetch` and for stubs.
 
+import { encode } from "#engine";
+
 import { firstValue, removePairs, setPair } from "../header-pairs.js";
-import { encode } from "../utf8.js";
 import { decompressor } from "./compression.js";
 import { combinedValue } from "./headers.js";
 

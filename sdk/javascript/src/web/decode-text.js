@@ -2,7 +2,7 @@
 
 import { TextDecoder as FullDecoder } from "@exodus/bytes/encoding-lite.js";
 
-import { decode } from "../utf8.js";
+import { decode } from "#engine";
 
 /** @type {InstanceType<typeof FullDecoder> | undefined} */
 let lossyDecoder;

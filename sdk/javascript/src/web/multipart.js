@@ -1,8 +1,9 @@
 // The encoding `multipart/form-data` (RFC 7578). A library would add 25 KB to a bundle, and its search for boundaries is
 // slower in this engine than the native `indexOf`.
 
+import { decode, encode } from "#engine";
+
 import { concatenated } from "../chunks.js";
-import { decode, encode } from "../utf8.js";
 import { File, bytesOfBlob } from "./blob.js";
 import { decodeLossy } from "./decode-text.js";
 import { entriesOf, formOfEntries } from "./form.js";

@@ -2,7 +2,8 @@
 
 import { TextDecoder as FullDecoder, TextEncoder as FullEncoder } from "@exodus/bytes/encoding-lite.js";
 
-import { decode, encode } from "../utf8.js";
+import { decode, encode } from "#engine";
+
 import { withoutBom } from "./decode-text.js";
 import { defineInterface, toDictionary, viewOf } from "./webidl.js";
 

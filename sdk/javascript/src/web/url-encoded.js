@@ -1,6 +1,7 @@
 // The encoding `application/x-www-form-urlencoded`, for queries and forms.
 
-import { encode } from "../utf8.js";
+import { encode } from "#engine";
+
 import { decodeLossy } from "./decode-text.js";
 
 const PERCENT = 0x25;

@@ -1,8 +1,9 @@
 // The defaults and limits of workflows. `docs/design/workflows.md` gives the reason for each.
 
+import { encode } from "#engine";
+
 import { stringify } from "../class/encoding.js";
 import { Invalid } from "../failure.js";
-import { encode } from "../utf8.js";
 
 export const SETTINGS = { timeout: "15m", limits: { deadline_ms: 30_000, changes: 4000 } };
 

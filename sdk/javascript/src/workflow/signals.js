@@ -1,7 +1,8 @@
 // The signals that no step has taken yet.
 
+import { encode } from "#engine";
+
 import { state } from "../state.js";
-import { encode } from "../utf8.js";
 
 const SIGNALS = "$workflow/signal/";
 const COUNTS = "$workflow/signals";

@@ -1,11 +1,12 @@
 // The shard handler that runs all Durable Object classes of a Worker. Each event is one call.
 
+import { encode } from "#engine";
+
 import { TIMEOUTS_HEADER, WAKE } from "../../class/definition.js";
 import { Invocation } from "../../class/invocation.js";
 import { fail } from "../../fail.js";
 import { Failed, Invalid } from "../../failure.js";
 import { report } from "../../mistake.js";
-import { encode } from "../../utf8.js";
 import { isId, keyOfName } from "../id.js";
 import { ALARM } from "../storage/alarm.js";
 import { decodeMessage } from "../wire.js";

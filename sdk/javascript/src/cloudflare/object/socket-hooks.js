@@ -1,8 +1,9 @@
 // Converts the node's socket hooks to the events of a Durable Object.
 
+import { decode } from "#engine";
+
 import { report } from "../../mistake.js";
 import * as host from "../../sockets.js";
-import { decode } from "../../utf8.js";
 import { Blob } from "../../web/blob.js";
 import { MessageEvent } from "../../web/event-types.js";
 import { unsupported } from "../unsupported.js";

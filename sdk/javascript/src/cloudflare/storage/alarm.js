@@ -1,8 +1,9 @@
 // The object's alarm, as one timer. A change stays in memory until the call ends, so that a transaction can undo it.
 
+import { decode, encode } from "#engine";
+
 import { report } from "../../mistake.js";
 import * as timers from "../../timers.js";
-import { decode, encode } from "../../utf8.js";
 
 /** The name and the method of the timer. */
 export const ALARM = "alarm";

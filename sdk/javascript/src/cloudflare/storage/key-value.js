@@ -1,6 +1,7 @@
 // `ctx.storage.kv`. The values are in a table, so that one savepoint covers them and the program's own SQL.
 
-import { encode } from "../../utf8.js";
+import { encode } from "#engine";
+
 import { deserialize, serialize } from "../serialization.js";
 import { expectStorage, runKeepingCache, toParameter } from "./database.js";
 import { cacheValue, cachedValues } from "./value-cache.js";
