@@ -176,7 +176,7 @@ function urlOf(input) {
   if (plainUrl(text)) return text;
   const url = URL.parse(text);
   if (url === null) throw new TypeError("a request needs a valid absolute URL, such as https://example.com/path");
-  if (url.username !== "" || url.password !== "") throw new TypeError("the URL must not contain credentials: use the authorization header");
+  if (Reflect.get(url, "username") !== "" || Reflect.get(url, "password") !== "") throw new TypeError("the URL must not contain credentials: use the authorization header");
   return url.href;
 }
 
