@@ -3,7 +3,6 @@ declare module "@shardloom/guest/inner-call" {
   interface Options {
     kind: string;
     headers: [string, string][];
-    parameters: [string, string][];
   }
 
   interface InnerCall {

@@ -2,7 +2,6 @@
 // The sources of both WebAssembly modules are in `sdk/engine` of the repository.
 
 /// <reference types="node" />
-/// <reference lib="dom" />
 
 import { createHash, randomFillSync } from "node:crypto";
 import { readFileSync, readdirSync } from "node:fs";
@@ -23,20 +22,23 @@ const WALL_CLOCK = 0;
 // Optimising the two modules takes four times as long as a usual build runs them.
 setFlagsFromString("--no-wasm-dynamic-tiering --no-wasm-tier-up");
 
-/** @type {Map<string, WebAssembly.Module>} */
+/** TypeScript declares it only together with the DOM. */
+const { Instance, Module } = Reflect.get(globalThis, "WebAssembly");
+
+/** @type {Map<string, unknown>} */
 const modules = new Map();
 
 /** An instance of the engine or the linker. Each of their steps takes inputs, and returns an output or fails. */
 class Tool {
   /**
    * @param {string} name
-   * @param {WebAssembly.Imports} [imports]
+   * @param {object} [imports]
    */
   constructor(name, imports) {
-    const module = modules.get(name) ?? new WebAssembly.Module(bytesOf(name));
+    const module = modules.get(name) ?? new Module(bytesOf(name));
     modules.set(name, module);
     /** @type {Record<string, any>} */
-    this.exports = new WebAssembly.Instance(module, imports).exports;
+    this.exports = new Instance(module, imports).exports;
   }
 
   get memory() {
