@@ -5,7 +5,6 @@ import assert from "node:assert/strict";
 import { WebSocket } from "ws";
 
 import { Client } from "../client.js";
-import { object } from "../gateway.js";
 import { listen, test } from "./servers.js";
 
 test("text that cannot be sent is named", async () => {
@@ -15,14 +14,12 @@ test("text that cannot be sent is named", async () => {
   const header = /^headers\["x-name"\] has a character/;
   for (const [mistake, message] of [
     [() => client.call("w", "k", "", "", { idempotencyKey: "日本" }), /^idempotencyKey has a character/],
-    [() => object("w", "k").add.with({ idempotencyKey: "😀" })(), /^idempotencyKey has a character/],
     [() => client.ask("w", "k", "", { headers }), header],
     [() => client.follow("w", "k", "", { headers }), header],
     [() => client.connect("w", "k", "", { headers }), header],
     [() => client.object("w", "k").add.with({ headers }), header],
     [() => client.call("w", "\ud83d"), /^the key .* lone surrogate/],
     [() => client.call("w", "k", "\ud83d"), /^the method .* lone surrogate/],
-    [() => object("w", "k", { subject: "\ud83d" }).add(), /^the subject .* lone surrogate/],
   ]) {
     await assert.rejects(async () => mistake(), { name: "TypeError", message });
   }

@@ -16,7 +16,7 @@ import { interfaces } from "./interfaces.js";
 import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
-import { POLYFILLS, POLYFILL_IMPORT, withoutNativeEncodings } from "./polyfills.js";
+import { POLYFILLS, POLYFILL_IMPORT, nativeEngine, withoutNativeEncodings } from "./polyfills.js";
 import { readTextFile, textFiles } from "./text-files.js";
 import { wasmFiles } from "./wasm-files.js";
 import { withoutDom } from "./without-dom.js";
@@ -231,7 +231,7 @@ async function bundleWith({ project, minify = false, isScan = false, define, plu
     inject: [join(SDK, "src/web/env.js")],
     ...PACKAGE_OPTIONS,
     define: { ...define, ...PACKAGE_OPTIONS.define },
-    plugins: [...plugins, nodeModules(), withoutDom, withoutNativeEncodings, textFiles, wasmFiles],
+    plugins: [nativeEngine, ...plugins, nodeModules(), withoutDom, withoutNativeEncodings, textFiles, wasmFiles],
   });
   const outputs = Object.values(metafile.outputs);
   const used = outputs.flatMap((output) => Object.entries(output.inputs)).filter(([, { bytesInOutput }]) => bytesInOutput > 0);

@@ -12,7 +12,7 @@ import { build } from "esbuild";
 
 import { SDK, refuseStrangers } from "./bundle.js";
 import { componentize } from "./engine.js";
-import { withoutNativeEncodings } from "./polyfills.js";
+import { nativeEngine, withoutNativeEncodings } from "./polyfills.js";
 import { textFiles } from "./text-files.js";
 
 const USAGE = "usage: componentize-placement.js SOURCE --world shard-function|shard-weigher-v2 --wit DIR --out FILE";
@@ -41,10 +41,9 @@ async function bundle(entry) {
     write: false,
     metafile: true,
     logLevel: "silent",
-    external: ["#engine"],
     inject: GLOBALS.map((path) => join(SDK, "src", path)),
     define: { "process.env.NODE_ENV": '"production"' },
-    plugins: [withoutNativeEncodings, textFiles],
+    plugins: [nativeEngine, withoutNativeEncodings, textFiles],
   });
   refuseStrangers(project, Object.keys(metafile.inputs));
   return outputFiles.map((file) => file.text).join("");

@@ -29,7 +29,6 @@ export function interfaces(renamed = (name) => name) {
   return {
     name: "interfaces",
     setup({ onResolve, onLoad }) {
-      onResolve({ filter: /^#engine$/ }, ({ path }) => ({ path, external: true, sideEffects: false }));
       onResolve({ filter: /^(wasi|shardloom):/ }, ({ path: name, importer, namespace }) => {
         const path = namespace === NAMESPACE ? name : renamed(name, importer);
         if (namespace !== NAMESPACE && path in WITH_NUMBERS) return { path, sideEffects: false, namespace: NAMESPACE };

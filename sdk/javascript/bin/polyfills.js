@@ -2,6 +2,7 @@
 
 import { readFile } from "node:fs/promises";
 import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
 
 /** The packages that implement globals. They mention globals and locale methods that they do not need. */
 export const POLYFILLS = /node_modules[\\/](core-js-pure|web-streams-polyfill|urlpattern-polyfill|pako|@exodus[\\/]bytes)[\\/]/;
@@ -37,6 +38,23 @@ export const withoutNativeEncodings = {
     onLoad({ filter: /@exodus[\\/]bytes[\\/]fallback[\\/]platform\.native\.js$/ }, async ({ path }) => {
       const source = await readFile(path, "utf8");
       return { contents: source.replace("globalThis.HermesInternal", "true").replace("{ Buffer } = globalThis", "Buffer = undefined") };
+    });
+  },
+};
+
+const SOURCES = fileURLToPath(new URL("../src/", import.meta.url));
+
+/**
+ * Leaves the SDK's module `#engine` to the engine. A project or package can have its own module of that name.
+ *
+ * @type {import("esbuild").Plugin}
+ */
+export const nativeEngine = {
+  name: "native-engine",
+  setup({ onResolve }) {
+    onResolve({ filter: /^#engine$/ }, ({ path, importer, namespace }) => {
+      const isOwn = namespace !== "file" || importer.startsWith(SOURCES) || ENCODINGS.test(importer);
+      return isOwn ? { path, external: true, sideEffects: false } : undefined;
     });
   },
 };

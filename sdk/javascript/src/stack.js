@@ -16,13 +16,22 @@ const files = JSON.parse(decode(new Uint8Array(buffer, 4 + table.byteLength)));
 const { toString } = Error.prototype;
 
 Error.prepareStackTrace = (error, calls) => {
-  let stack = toString.call(error);
+  let stack = headingOf(error);
   for (const call of calls) {
     const at = call.isNative() ? "native" : placeOf(call.getLineNumber(), call.getColumnNumber());
     if (at !== null) stack += `\n    at ${call.getFunctionName() ?? "<anonymous>"} (${at})`;
   }
   return stack;
 };
+
+/** A getter of a subclass can throw, because its constructor has not run yet. */
+function headingOf(error) {
+  try {
+    return toString.call(error);
+  } catch {
+    return "Error";
+  }
+}
 
 /** Refusals are errors, too, and are made at the same places again and again. */
 const found = new Map();

@@ -4,7 +4,7 @@ import * as http from "wasi:http/types@0.3.0";
 
 import { encode } from "#engine";
 
-import { beginCall, runHousekeeping } from "./call.js";
+import { beginCall, isIdle, runHousekeeping, whenIdle } from "./call.js";
 import { TAKE_PARTS, sourceOf } from "./chunks.js";
 import { Failure } from "./failure.js";
 import { FetchError } from "./fetch-error.js";
@@ -88,7 +88,7 @@ class Responder {
     const { status, headers, body: content } = parts;
     if (!Number.isInteger(status) || status < 100 || status > 999) throw new RangeError(`${status} is not a valid response status`);
     if (this.isBuffered && isWhole(content) && content.length <= BUFFERED_LENGTH_MAX) {
-      if (this.tasks.length === 0) this.call.end();
+      if (this.tasks.length === 0 && isIdle()) this.call.end();
       else this.finish();
       return { tag: "buffered", val: parts };
     }
@@ -107,7 +107,9 @@ class Responder {
   async finish(body = undefined) {
     const { call, tasks, repliesEarly } = this;
     try {
-      if (body !== undefined) await call.until(body.write(repliesEarly ? [] : tasks).catch((error) => report("the response body failed", error)));
+      // A pending continuation may still add a task.
+      if (body === undefined) await whenIdle();
+      else await call.until(body.write(repliesEarly ? [] : tasks).catch((error) => report("the response body failed", error)));
       for (const task of tasks) await call.until(task, !repliesEarly).catch(reportTaskFailure);
     } catch {
       // The call has stalled, which `until` has logged.

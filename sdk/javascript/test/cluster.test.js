@@ -375,7 +375,7 @@ test("lone surrogates become U+FFFD in imports and exports, on a cluster and in 
     assert.equal(world.logged.at(-1).message, repaired);
   }
   await fetch(`${node}/w/buffered/key/header`);
-  await logOf("buffered", /the header \ufffd was rejected/);
+  await logOf("buffered", /the response header "\ufffd" has an invalid name/);
 });
 
 test("long text keeps the characters that straddle the slices of the host's conversions", async () => {

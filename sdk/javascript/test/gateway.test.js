@@ -15,6 +15,11 @@ beforeEach(() => world.reset());
 
 const respond = (fetch, headers = {}) => world.request({ fetch }, "GET", "/?user=eve", { headers });
 
+test("text that cannot be sent is named", async () => {
+  await assert.rejects(async () => object("w", "k").add.with({ idempotencyKey: "😀" })(), { name: "TypeError", message: /^idempotencyKey has a character/ });
+  await assert.rejects(async () => object("w", "k", { subject: "\ud83d" }).add(), { name: "TypeError", message: /^the subject .* lone surrogate/ });
+});
+
 test("a key stays a key, and the subject is recorded", async () => {
   for (const key of ["..", ".", "../x", "a?b", "a/b#c", "%2e%2e", "é +"]) {
     world.answersOf("rooms", key, "say", "7");

@@ -84,7 +84,7 @@ test("a body comes whole, and is text or JSON where it should be", async () => {
 test("the method, the scheme and the headers are the caller's", async () => {
   const handler = serve((request) => Response.json([request.method, request.scheme, request.authority, request.headers]));
   const told = await world.request(handler, "PURGE", "/", { scheme: "https", headers: { "X-A": "é" } });
-  assert.equal(told.text, '["PURGE","https","localhost",[["x-a","é"]]]');
+  assert.equal(told.text, '["PURGE","https","localhost",[["host","localhost"],["x-a","é"]]]');
 });
 
 test("what is kept in a bucket comes back as it went", async () => {

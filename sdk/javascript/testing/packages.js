@@ -111,6 +111,7 @@ const sdkModules = {
   name: "sdk-modules",
   setup({ onResolve, onLoad }) {
     onResolve({ filter: /^(@shardloom\/guest(\/|$)|wasi:|shardloom:)/ }, () => ({ external: true }));
+    onResolve({ filter: /^#engine$/ }, ({ importer }) => (isOfSdk(importer) ? { path: new URL("./engine.js", import.meta.url).href, external: true } : undefined));
     onResolve({ filter: /^\.\.\// }, ({ path, importer }) => {
       const target = join(dirname(importer), path);
       return isOfSdk(target) && !target.startsWith(join(SOURCES, "node", sep)) ? { path: pathToFileURL(target).href, external: true } : undefined;

@@ -25,6 +25,7 @@ mod faulty_weigher;
 mod favour_tenants;
 mod fixture;
 mod gateway;
+mod gateway_direct;
 mod impure_shard_function;
 mod isolation;
 mod kv;
