@@ -70,7 +70,7 @@ pub struct Variant {
     pub cases: Vec<(Name, Option<TypeIndex>)>,
 }
 
-/// How JavaScript represents a variant.
+/// The representation of a variant in JavaScript.
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum Style {
     /// `{ tag, val }`.
@@ -83,7 +83,7 @@ pub enum Style {
     Nullable,
 }
 
-/// What a handle refers to. The numbers index [`World::resources`] and [`World::channels`].
+/// The target of a handle. The numbers index [`World::resources`] and [`World::channels`].
 #[derive(Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub enum Endpoint {
     Resource(usize),

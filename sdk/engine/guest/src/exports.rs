@@ -18,7 +18,7 @@ use crate::{handles, jobs, tasks};
 thread_local! {
     /// The `this` and the function of each export.
     static TARGETS: Cell<&'static [(Value, Value)]> = const { Cell::new(&[]) };
-    /// Where the glue puts an export's arguments, and finds its result.
+    /// The flat arguments and result of an export, which the glue writes and reads.
     static SLOTS: Cell<Slots> = const { Cell::new([0; SLOT_COUNT]) };
     /// The result of a synchronous export, until the host has read it.
     static RESULT: RefCell<Option<Lowering>> = const { RefCell::new(None) };

@@ -15,7 +15,7 @@ use crate::value::{Result, Value, error, type_error};
 use crate::world::world;
 use crate::{handles, host, jobs, native, results};
 
-/// What an export or its callback returns. `WAIT` has a waitable set above its four lowest bits.
+/// The return codes of an export and its callback. `WAIT` has a waitable set above its four lowest bits.
 const EXIT: u32 = 0;
 const WAIT: u32 = 2;
 /// The events from a subtask, a stream or a future. A request to cancel the task is not among them, and is

@@ -48,8 +48,8 @@ pub(crate) fn generate(resolve: &Resolve, world: WorldId, modules: &[String]) ->
         generator.import_interface(*id, modules.contains(id))?;
     }
     if find(WALL_CLOCK).is_some() {
-        let wall = generator.glue.import((WALL_CLOCK.into(), "now".into()), &[I32], &[]);
-        let monotonic = generator.glue.import((MONOTONIC_CLOCK.into(), "now".into()), &[], &[I64]);
+        let wall = generator.glue.import(WALL_CLOCK, "now", &[I32], &[]);
+        let monotonic = generator.glue.import(MONOTONIC_CLOCK, "now", &[], &[I64]);
         generator.glue.clocks = Some((wall, monotonic));
     }
     for (key, item) in &world.exports {
@@ -85,7 +85,7 @@ impl Generator<'_> {
             }
             interface.resources.push(self.types.resources.len());
             self.types.resources.push(*ty);
-            let drop = self.glue.import((module.clone(), format!("[resource-drop]{name}")), &[I32], &[]);
+            let drop = self.glue.import(&module, &format!("[resource-drop]{name}"), &[I32], &[]);
             let name = self.types.name(&name.to_upper_camel_case());
             let resource =
                 Resource { name, drop, constructor: None, methods: Vec::new(), statics: Vec::new() };
@@ -118,12 +118,12 @@ impl Generator<'_> {
         let mangling = CALLBACK.for_func(function);
         let core = self.resolve.wasm_signature(mangling.import_variant(), function);
         let import = WasmImport::Func { interface: Some(&WorldKey::Interface(interface)), func: function };
-        let name = self.resolve.wasm_import_name(mangling, import);
+        let (module, name) = self.resolve.wasm_import_name(mangling, import);
         Ok(Import {
             name: self.types.name(&function.item_name().to_lower_camel_case()),
             signature: self.signature(function, &core, !core.retptr)?,
             is_async: mangling.is_async(),
-            function: self.glue.import(name, &core.params, &core.results),
+            function: self.glue.import(&module, &name, &core.params, &core.results),
         })
     }
 
@@ -141,7 +141,7 @@ impl Generator<'_> {
             };
             let mut import = |prefix: &str, operation: &str, parameters: usize, results: &[WasmType]| {
                 let name = format!("{prefix}[{kind}-{operation}-{position}]{}", function.name);
-                self.glue.import((module.into(), name), &vec![I32; parameters], results)
+                self.glue.import(module, &name, &vec![I32; parameters], results)
             };
             let new = import("", "new", 0, &[I64]);
             let [reader, writer] =
@@ -166,7 +166,7 @@ impl Generator<'_> {
         let (task_return, is_result_flat) = if mangling.is_async() {
             self.glue.export_callback(name_of(WasmExportKind::Callback));
             let (module, name, core) = function.task_return_import(self.resolve, interface, Mangling::Legacy);
-            (Some(self.glue.import((module, name), &core.params, &[])), !core.indirect_params)
+            (Some(self.glue.import(&module, &name, &core.params, &[])), !core.indirect_params)
         } else {
             self.glue.export_post_return(name_of(WasmExportKind::PostReturn), &core.results);
             (None, !core.retptr)
@@ -202,7 +202,7 @@ impl Generator<'_> {
 
     fn waiting(&mut self) -> Waiting {
         let mut import = |module: &str, name: &str, parameters: usize, results: usize| -> CoreFunction {
-            self.glue.import((module.into(), name.into()), &vec![I32; parameters], &vec![I32; results])
+            self.glue.import(module, name, &vec![I32; parameters], &vec![I32; results])
         };
         Waiting {
             set_new: import("$root", "[waitable-set-new]", 0, 1),

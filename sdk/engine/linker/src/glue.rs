@@ -60,11 +60,12 @@ impl Glue {
 
     pub(crate) fn import(
         &mut self,
-        (module, name): (String, String),
+        module: &str,
+        name: &str,
         parameters: &[WasmType],
         results: &[WasmType],
     ) -> CoreFunction {
-        self.imports.push((module, name, Signature::new(parameters, results)));
+        self.imports.push((module.to_owned(), name.to_owned(), Signature::new(parameters, results)));
         self.imports.len() as CoreFunction - 1
     }
 
