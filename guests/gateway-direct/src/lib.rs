@@ -56,7 +56,9 @@ async fn relay(request: &Request) -> Result<Vec<u8>, Failure> {
     let subject = percent_decode(header(request, "x-user").unwrap_or_default());
     let kind = if request.method == "GET" { Kind::Query } else { Kind::Call };
     let options = Options { kind, headers: probes::inner_headers(request) };
-    let (workload, key, method) = (percent_decode(workload), percent_decode(key), percent_decode(method));
+    let workload = percent_decode(workload);
+    let key = percent_decode(key);
+    let method = percent_decode(method);
     objects::invoke(workload, key, method, subject, options, request.body.clone()).await
 }
 

@@ -378,7 +378,7 @@ test("lone surrogates become U+FFFD in imports and exports, on a cluster and in 
   await logOf("buffered", /the response header "\ufffd" has an invalid name/);
 });
 
-test("long text keeps the characters that straddle the slices of the host's conversions", async () => {
+test("long text keeps its characters, and invalid UTF-8 is found at any offset", async () => {
   for (const workload of ["library", "waiting"]) {
     const recode = (body) => fetch(`${node}/v1/call/${workload}/text?method=recode`, { method: "POST", body });
     for (const character of ["\0", "é", "\ufeff", "😀"]) {

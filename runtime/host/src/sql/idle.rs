@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// How long an unused connection is retained. A new one takes a fraction of a millisecond, which does not
+/// The retention time of an unused connection. A new one takes a fraction of a millisecond, which does not
 /// matter at this rate. An instance that uses SQL twice within this time is a *frequent* user.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 
