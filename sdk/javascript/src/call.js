@@ -111,6 +111,8 @@ export class Call {
   savepoints;
   /** @type {number | undefined} The delay of a timeout that was cancelled when the call ended, in milliseconds. */
   cancelledTimeout;
+  /** @type {RequestQueue | undefined} */
+  requestQueue;
   /** The number of host operations in flight. */
   #pending = 0;
   /** @type {Set<() => void> | undefined} */
@@ -253,6 +255,8 @@ export class Call {
    */
   end() {
     this.hasEnded = true;
+    this.#onStall = undefined;
+    this.requestQueue?.close();
     if (this.#cleanups !== undefined) {
       for (const cleanup of this.#cleanups) cleanup();
       this.#cleanups = undefined;
@@ -269,6 +273,7 @@ export class Call {
 
   #checkNow() {
     this.#isChecking = false;
+    if (this.hasEnded && unhandled.size === 0) return;
     if (idleWaiters > 0) return this.check();
     reportUnhandled();
     if (!this.#isStuck()) return;

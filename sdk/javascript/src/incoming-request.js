@@ -1,7 +1,8 @@
 // Converts the request of an HTTP component to the global `Request`.
 
+import { currentCall } from "./call.js";
 import { firstValue } from "./header-pairs.js";
-import { requestOfParts } from "./web/request.js";
+import { bodyOfRequest, requestOfParts } from "./web/request.js";
 
 /**
  * @typedef {object} IncomingHead
@@ -19,5 +20,7 @@ import { requestOfParts } from "./web/request.js";
 export function incomingRequest(head, content, redirect) {
   const { method, headers } = head;
   const hasBody = method !== "GET" && method !== "HEAD" && (content instanceof Uint8Array ? content.length > 0 : firstValue(headers, "content-length") !== "0");
-  return requestOfParts(head.origin + head.target, method, headers, hasBody ? content : null, redirect);
+  const request = requestOfParts(head.origin + head.target, method, headers, hasBody ? content : null, redirect);
+  if (hasBody && content instanceof Uint8Array) bodyOfRequest(request)?.endWith(currentCall());
+  return request;
 }

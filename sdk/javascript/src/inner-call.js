@@ -46,9 +46,8 @@ export function callObject(request) {
 /** @type {(call: import("./call.js").Call, queue: RequestQueue, request: InnerCall) => Promise<Uint8Array>} */
 async function send(call, queue, { workload, key, method, subject, options, body, signal }) {
   const sending = host.invoke(workload, key, method, subject, options, body);
-  const cancel = () => sending.cancel?.();
-  const release = call.defer(cancel);
-  signal?.addEventListener("abort", cancel);
+  const cancel = signal && (() => sending.cancel?.());
+  if (cancel) signal.addEventListener("abort", cancel);
   queue.begin();
   queue.unanswered.add(sending);
   try {
@@ -61,8 +60,7 @@ async function send(call, queue, { workload, key, method, subject, options, body
     signal?.throwIfAborted();
     throw error;
   } finally {
-    release();
-    signal?.removeEventListener("abort", cancel);
+    if (cancel) signal.removeEventListener("abort", cancel);
     queue.unanswered.delete(sending);
     queue.end();
   }

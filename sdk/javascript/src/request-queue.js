@@ -1,6 +1,6 @@
 // Queues a call's requests before they use host resources, so that a call can start thousands at once.
 
-/** @typedef {import("./call.js").Call & { requestQueue?: RequestQueue }} Call */
+/** @import { Call } from "./call.js" */
 
 /**
  * Unanswered requests and pending reads of responses at which further requests wait. A request occupies entries of the
@@ -9,23 +9,18 @@
 const OPERATIONS_MAX = 96;
 
 export class RequestQueue {
-  #call;
+  #hasEnded = false;
   #operations = 0;
   /** @type {Set<() => void> | undefined} */
   #waiting;
   /** @type {(() => void) | undefined} */
   #onEmpty;
-  /** @type {Set<Promise<unknown>>} The requests that have no response yet. */
+  /** @type {Set<Promise<unknown> & { cancel?(): void }>} The requests that have no response yet. */
   unanswered = new Set();
 
   /** @param {Call} call */
-  constructor(call) {
-    this.#call = call;
-  }
-
-  /** @param {Call} call */
   static of(call) {
-    return (call.requestQueue ??= new RequestQueue(call));
+    return (call.requestQueue ??= new RequestQueue());
   }
 
   /**
@@ -90,6 +85,12 @@ export class RequestQueue {
     }
   }
 
+  /** Cancels the calls to objects that are in flight, and starts no waiting request. */
+  close() {
+    this.#hasEnded = true;
+    if (this.#operations > 0) for (const request of this.unanswered) request.cancel?.();
+  }
+
   /** Counts an operation until `end`. */
   begin() {
     this.#operations++;
@@ -97,7 +98,7 @@ export class RequestQueue {
 
   end() {
     this.#operations--;
-    if (this.#waiting !== undefined && !this.isFull && !this.#call.hasEnded) {
+    if (this.#waiting !== undefined && !this.isFull && !this.#hasEnded) {
       const [next] = this.#waiting;
       if (next !== undefined && this.#waiting.delete(next)) next();
     }

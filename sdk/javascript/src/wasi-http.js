@@ -39,6 +39,7 @@ export function handlerOf(answer, { repliesEarly = false } = {}) {
 }
 
 const reportTaskFailure = (error) => report("a waitUntil task failed", error);
+const addTask = (tasks, task) => void tasks.push(Promise.resolve(task).catch(reportTaskFailure));
 
 /** The call of one request. It creates promises only where it has to wait, because they cost more than a simple handler. */
 class Responder {
@@ -52,10 +53,10 @@ class Responder {
 
   /** Returns the export's result, or a promise of it. */
   run(answer, head, content) {
-    const waitUntil = (task) => void this.tasks.push(Promise.resolve(task).catch(reportTaskFailure));
     let result;
     try {
-      result = answer(head, content, waitUntil);
+      // A closure over `this` would form a cycle with the call, and leave the whole request to the collector.
+      result = answer(head, content, addTask.bind(undefined, this.tasks));
     } catch (error) {
       return this.recover(error);
     }

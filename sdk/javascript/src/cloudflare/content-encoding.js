@@ -6,7 +6,8 @@ import { decode } from "#engine";
 import { TAKE_CONTENT, readAll } from "../chunks.js";
 import { firstValue, removePairs } from "../header-pairs.js";
 import { decodeContent } from "../web/content-coding.js";
-import { Response } from "../web/response.js";
+import { combinedValue } from "../web/headers.js";
+import { Response, pairsOfResponse } from "../web/response.js";
 
 /** The key of the gzip data behind a decoded body. */
 const COMPRESSED = Symbol("compressed");
@@ -53,7 +54,7 @@ async function buffered(response, coding, isEncoded) {
  * @param {Response} response
  */
 export function withActualEncoding(response) {
-  const coding = response.headers.get("content-encoding");
+  const coding = combinedValue(pairsOfResponse(response), "content-encoding");
   if (coding === null) return response;
   const isEncoded = IS_ENCODED.get(coding);
   return isEncoded === undefined ? response : buffered(response, coding, isEncoded);

@@ -16,12 +16,10 @@ export class RequestScope {
    * Becomes the scope of the running call.
    *
    * @param {import("../web/request.js").Request} request
-   * @param {boolean} isUpgrade
    * @param {(task: unknown) => void} waitUntil
    */
-  constructor(request, isUpgrade, waitUntil) {
+  constructor(request, waitUntil) {
     this.request = request;
-    this.isUpgrade = isUpgrade;
     this.waitUntil = waitUntil;
     /** @type {ScopedCall} */ (currentCall()).requestScope = this;
   }

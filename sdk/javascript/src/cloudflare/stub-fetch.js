@@ -74,7 +74,7 @@ function untilAborted(response, signal) {
 
 /** @type {(channel: Channel, head: RequestHead) => Response} */
 function forwardSocket({ key }, head) {
-  if (!expectScope().isUpgrade) throw unsupported("WebSockets from a Worker to an object", "forward a client's upgrade request");
+  if (!isUpgrade(partsOfRequest(expectScope().request).headers)) throw unsupported("WebSockets from a Worker to an object", "forward a client's upgrade request");
   return upgradeResponse({ status: 101, webSocket: new ForwardedSocket(key, head) });
 }
 

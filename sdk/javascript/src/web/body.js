@@ -20,6 +20,9 @@ const URL_ENCODED = "application/x-www-form-urlencoded";
 /** @type {[string, string]} */
 const TEXT_TYPE = ["content-type", "text/plain;charset=UTF-8"];
 
+/** @type {import("../chunks.js").ChunkSource} */
+const DISCARDED = { read: () => Promise.reject(new TypeError("the body was discarded when the call that received it ended")), cancel() {} };
+
 /** Encodes its text, and creates its stream, only on demand. Programs never see this object. */
 export class Body {
   /**
@@ -30,6 +33,23 @@ export class Body {
     this.content = content;
     this.stream = stream;
     this.isTaken = false;
+    /** @type {import("../call.js").Call | undefined} The call that has received the content, until it ends. */
+    this.call = undefined;
+  }
+
+  /**
+   * Makes the body unreadable once a call has ended, so that a later request cannot read it.
+   *
+   * @param {import("../call.js").Call | undefined} call
+   */
+  endWith(call) {
+    this.call = call;
+    call?.defer(() => {
+      this.call = undefined;
+      if (this.stream !== undefined) takeUnopened(this.stream);
+      this.content = DISCARDED;
+    });
+    return this;
   }
 
   toStream() {
@@ -65,7 +85,7 @@ export class Body {
   transfer() {
     const isOpened = this.stream !== undefined && unopenedContent(this.stream) === undefined;
     const content = this.take();
-    return isOpened && !isWhole(content) ? new Body("", streamOf(content)) : new Body(content);
+    return isOpened && !isWhole(content) ? new Body("", streamOf(content)) : new Body(content).endWith(this.call);
   }
 
   clone() {
@@ -76,7 +96,7 @@ export class Body {
       if (this.stream !== undefined) lockUnopened(this.stream);
       this.content = content;
       this.stream = undefined;
-      return new Body(content);
+      return new Body(content).endWith(this.call);
     }
     const [own, other] = this.toStream().tee();
     this.stream = own;

@@ -63,7 +63,7 @@ const MANUAL_REDIRECT = { redirect: "manual" };
 const NO_PAIRS = [];
 
 /** @type {(request: Request) => Body | null} */
-let bodyOf;
+export let bodyOfRequest;
 /** @type {(request: Request) => unknown} Returns the option `cf`, which only Cloudflare's API exposes. */
 export let cfOf;
 /** @type {(request: Request) => RequestParts} Does not consume the body. */
@@ -90,7 +90,7 @@ export class Request {
   #signal;
 
   static {
-    bodyOf = (request) => request.#body;
+    bodyOfRequest = (request) => request.#body;
     cfOf = (request) => request.#options.cf;
     partsOfRequest = (request) => {
       const { redirect = "follow", signal, cf } = request.#options;
@@ -212,5 +212,5 @@ function optionsOf(init, inherited) {
   return options;
 }
 
-includeBody(Request, bodyOf);
+includeBody(Request, bodyOfRequest);
 defineInterface(Request, "Request");

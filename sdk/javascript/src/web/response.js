@@ -25,6 +25,8 @@ const TRANSPORT_HEADERS = new Set([...HOP_BY_HOP, "content-length"]);
 
 /** @type {(response: Response) => Body | null} */
 let bodyOf;
+/** @type {(response: Response) => Pairs} Returns the response's own list, without creating its `Headers`. */
+export let pairsOfResponse;
 
 /**
  * Creates a response from valid parts, and takes ownership of them.
@@ -52,6 +54,7 @@ export class Response {
 
   static {
     bodyOf = (response) => response.#body;
+    pairsOfResponse = (response) => response.#pairs;
     responseOfParts = (status, pairs, content, statusText) => {
       const response = new Response();
       response.#status = status;

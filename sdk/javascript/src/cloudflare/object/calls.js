@@ -2,9 +2,8 @@
 
 import { log } from "../../log.js";
 import { report } from "../../mistake.js";
-import { pairsOfHeaders } from "../../web/headers.js";
 import { requestOfParts } from "../../web/request.js";
-import { Response } from "../../web/response.js";
+import { Response, pairsOfResponse } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
 import { encodeResult, valuesOf } from "../rpc-values.js";
 import { encodeHttpMessage, encodeMessage, takeBody } from "../wire.js";
@@ -30,7 +29,7 @@ export function expectResponse(result) {
 function encodeResponse(response) {
   const { status, statusText } = response;
   if (status === 101) throw new TypeError('Worker tried to return a WebSocket in a response to a request which did not contain the header "Upgrade: websocket".');
-  const head = { status, statusText, headers: pairsOfHeaders(response.headers) };
+  const head = { status, statusText, headers: pairsOfResponse(response) };
   const body = takeBody(response);
   if (!(body instanceof Promise)) return encodeHttpMessage(head, body);
   if (response.headers.get("content-type")?.startsWith("text/event-stream")) {

@@ -13,7 +13,6 @@ import { env, exports } from "../bindings.js";
 import { withActualEncoding } from "../content-encoding.js";
 import { RequestScope } from "../request-scope.js";
 import { unsupported, unsupportedFunction } from "../unsupported.js";
-import { isUpgrade } from "../upgrade.js";
 import { ForwardedSocket } from "../websocket.js";
 
 /** @import { Content } from "../../chunks.js" */
@@ -49,7 +48,7 @@ export function serveWorker(worker) {
   /** @type {(head: IncomingHead, content: Content, waitUntil: (task: unknown) => void) => Promise<Response>} */
   async function respond(head, content, waitUntil) {
     const request = incomingRequest(head, content, "manual");
-    const scope = new RequestScope(request, isUpgrade(head.headers), waitUntil);
+    const scope = new RequestScope(request, waitUntil);
     const ctx = { waitUntil, passThroughOnException, exports, props: {}, abort };
     try {
       const response = await (isClass ? new worker(ctx, env).fetch(request) : worker.fetch(request, env, ctx));
