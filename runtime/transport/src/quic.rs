@@ -4,7 +4,7 @@ use std::io;
 use std::net::UdpSocket;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use quinn::crypto::rustls::{QuicClientConfig, QuicServerConfig};
 use quinn::{
@@ -23,6 +23,9 @@ pub(crate) const STREAMS_MAX: u32 = 128 + TUNNELS_MAX as u32;
 /// The number of packets that a peer may receive before it must acknowledge them. Replies usually carry the
 /// acknowledgement, and a separate one costs as much as any other packet.
 const UNACKNOWLEDGED_MAX: u32 = 16;
+/// The longest that a peer may delay an acknowledgement. After a loss, the congestion window can hold fewer
+/// packets than it waits for, and the sender then stalls for this long.
+const ACK_DELAY_MAX: Duration = Duration::from_millis(2);
 
 /// Returns the endpoint configuration. Connection IDs and stateless reset tokens are derived from a secret
 /// that survives restarts, so the peers of a restarted node learn immediately that they must reconnect.
@@ -62,6 +65,7 @@ fn transport_config(options: &PeerOptions) -> TransportConfig {
     config.datagram_receive_buffer_size(None);
     let mut acks = AckFrequencyConfig::default();
     acks.ack_eliciting_threshold(VarInt::from_u32(UNACKNOWLEDGED_MAX));
+    acks.max_ack_delay(Some(ACK_DELAY_MAX));
     config.ack_frequency_config(Some(acks));
     config
 }
@@ -82,3 +86,6 @@ impl Runtime for NodeThreads {
         Ok(Arc::new(MigratingUdpSocket::new(socket)?))
     }
 }
+
+#[cfg(test)]
+mod tests;
