@@ -1,11 +1,14 @@
 //! Splits CSV text into rows, with the delimiter that it declares or uses.
 
-use anyhow::{Context, bail};
+use anyhow::{Context, bail, ensure};
 use csv::{ReaderBuilder, StringRecord};
+use csv_core::ReadFieldResult;
 
 pub(crate) const DELIMITERS: [u8; 4] = *b",;\t|";
 /// The number of rows from which a file's layout is detected.
 pub(crate) const SAMPLE_ROWS: usize = 100;
+/// The most cells in a row, which is the width of a spreadsheet. The parser takes 16 bytes for each.
+const ROW_CELLS_MAX: usize = 16_384;
 /// DOS tools end a file with this character.
 const END_OF_FILE: char = '\x1a';
 
@@ -35,15 +38,40 @@ pub(crate) fn read(text: &str) -> anyhow::Result<impl Iterator<Item = anyhow::Re
 /// Like [`read`], but omits only empty lines.
 pub(crate) fn read_with_blanks(text: &str) -> anyhow::Result<impl Iterator<Item = anyhow::Result<CsvRow>>> {
     let text = text.trim_end_matches(END_OF_FILE);
-    Ok(match *text.as_bytes() {
-        [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => read_rows(&text[5..], delimiter),
-        _ => read_rows(text, detect_delimiter(text)?),
-    })
+    let (text, delimiter) = match *text.as_bytes() {
+        [b's', b'e', b'p', b'=', delimiter, b'\r' | b'\n', ..] => (&text[5..], delimiter),
+        _ => (text, detect_delimiter(text)?),
+    };
+    check_widths(text, delimiter)?;
+    Ok(read_rows(text, delimiter))
+}
+
+/// Counts the cells of each row without storing them.
+fn check_widths(text: &str, delimiter: u8) -> anyhow::Result<()> {
+    if text.bytes().filter(|byte| *byte == delimiter).count() < ROW_CELLS_MAX {
+        return Ok(());
+    }
+    let mut reader = csv_core::ReaderBuilder::new().delimiter(delimiter).build();
+    let (mut offset, mut width, mut cell) = (0, 0, [0; 1024]);
+    while offset < text.len() {
+        let (result, read_bytes, _) = reader.read_field(&text.as_bytes()[offset..], &mut cell);
+        offset += read_bytes;
+        if let ReadFieldResult::Field { record_end } = result {
+            width = if record_end { 0 } else { width + 1 };
+            ensure!(
+                width < ROW_CELLS_MAX,
+                "line {} has more than {ROW_CELLS_MAX} cells",
+                count_line_breaks(&text[..text.floor_char_boundary(offset)]) + 1
+            );
+        }
+    }
+    Ok(())
 }
 
 /// Picks the delimiter that splits the first row, and gives the most rows the same number of cells.
 fn detect_delimiter(text: &str) -> anyhow::Result<u8> {
     let score = |delimiter| {
+        check_widths(text, delimiter).ok()?;
         let mut reader = builder(delimiter).from_reader(text.as_bytes());
         let rows = reader.records().map_while(Result::ok).filter(|cells| !cells.iter().all(is_blank));
         let widths = Vec::from_iter(rows.take(SAMPLE_ROWS).map(|cells| cells.len()));

@@ -16,6 +16,8 @@ use crate::commands::objects::all_objects;
 
 /// The number of failed objects that the error names.
 const FAILURES_LISTED_MAX: usize = 20;
+/// The most by which the allocator rounds up a short text or blob.
+const ALLOCATION_BYTES: usize = 16;
 
 /// Fails unless every object that has a database returns the same columns, and has the same migrations.
 pub(super) fn query(
@@ -34,12 +36,13 @@ pub(super) fn query(
             OutgoingRequest::for_endpoint(&EXECUTE, workload, &()).body(&body).deadline(LONG_TIMEOUT);
         match client.send(outgoing.header("content-type", "application/json")) {
             Ok(response) => {
-                let bytes = total_bytes.fetch_add(response.body.len() as u64, Ordering::Relaxed);
+                let result = parse::<SqlResult>(&response.server, &response.body)?;
+                let bytes = joined_bytes(key, &result);
                 ensure!(
-                    bytes <= RESULT_BYTES_MAX,
-                    "the results exceed {RESULT_BYTES_MAX} bytes: select less, or pass --prefix"
+                    total_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes <= RESULT_BYTES_MAX,
+                    "the results take more than {RESULT_BYTES_MAX} bytes of memory: select less, or pass --prefix"
                 );
-                Ok(Some(Ok(parse::<SqlResult>(&response.server, &response.body)?)))
+                Ok(Some(Ok(result)))
             }
             Err(ClientError::Rejected { problem, .. }) if problem.is(Code::NotFound) => Ok(None),
             Err(ClientError::Rejected { problem, .. }) if problem.is(Code::Invalid) => {
@@ -60,7 +63,8 @@ pub(super) fn query(
     let mut rows = Vec::new();
     let mut failures = Vec::new();
     for (key, result) in keys.iter().zip(results) {
-        let with_key = |row| [vec![JsonSqlValue(SqlValue::Text(key.clone()))], row].concat();
+        let with_key =
+            |row| Vec::from_iter([JsonSqlValue(SqlValue::Text(key.clone()))].into_iter().chain(row));
         match result {
             Some(Ok(result)) if migration_count(&result) < newest && !request.skip_migrations => failures
                 .push(format!(
@@ -86,4 +90,35 @@ pub(super) fn query(
         failures[..failures.len().min(FAILURES_LISTED_MAX)].concat()
     );
     Ok(SqlResult { columns: [vec!["_key".to_owned()], columns].concat(), rows, ..SqlResult::default() })
+}
+
+/// Returns the most memory that an object's rows take, before or after they get their key.
+fn joined_bytes(key: &str, result: &SqlResult) -> u64 {
+    let value_bytes = |JsonSqlValue(value): &JsonSqlValue| match value {
+        SqlValue::Text(text) => text.len() + ALLOCATION_BYTES,
+        SqlValue::Blob(blob) => blob.len() + ALLOCATION_BYTES,
+        _ => 0,
+    };
+    let row_bytes = |row: &Vec<JsonSqlValue>| {
+        let slot_bytes = row.capacity().max(row.len() + 1) * size_of::<JsonSqlValue>();
+        size_of_val(row)
+            + slot_bytes
+            + key.len()
+            + ALLOCATION_BYTES
+            + row.iter().map(value_bytes).sum::<usize>()
+    };
+    result.rows.iter().map(row_bytes).sum::<usize>() as u64
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn small_rows_count_with_their_overhead_and_key() {
+        let result =
+            SqlResult { rows: vec![vec![JsonSqlValue(SqlValue::Integer(1))]; 12], ..SqlResult::default() };
+        assert!(joined_bytes("a", &result) * 1_000_000 > RESULT_BYTES_MAX);
+        assert_eq!(joined_bytes(&"a".repeat(101), &result) - joined_bytes("a", &result), 1200);
+    }
 }

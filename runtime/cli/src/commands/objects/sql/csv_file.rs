@@ -1,5 +1,7 @@
 //! Parses a CSV file with a header row, as spreadsheets save it. It removes only the escapes of `--csv`.
 
+use std::collections::HashSet;
+
 use anyhow::{Context, ensure};
 
 use super::formula_escape::unescape;
@@ -67,12 +69,10 @@ fn column_names(CsvRow { line, cells, .. }: &CsvRow) -> anyhow::Result<Vec<Strin
         ),
         "line {line} starts with a number, but must be a header that names the columns"
     );
+    let mut seen = HashSet::new();
     for (index, name) in names.iter().enumerate() {
         ensure!(!name.is_empty(), "line {line}: column {} has no name", index + 1);
-        ensure!(
-            !names[..index].iter().any(|other| other.eq_ignore_ascii_case(name)),
-            "line {line}: two columns are named {name:?}"
-        );
+        ensure!(seen.insert(name.to_ascii_lowercase()), "line {line}: two columns are named {name:?}");
     }
     Ok(names)
 }
@@ -83,6 +83,19 @@ mod tests {
 
     use super::*;
     use crate::csv_rows::DELIMITERS;
+
+    #[test]
+    fn rows_wider_than_a_spreadsheet_are_refused() {
+        for delimiter in DELIMITERS.map(|delimiter| char::from(delimiter).to_string()) {
+            let padded =
+                |cells: usize| format!("a{delimiter}b\n1{delimiter}2{}\n", delimiter.repeat(cells - 2));
+            assert_eq!(CsvFile::parse(&padded(16_384)).unwrap().rows.len(), 1);
+            let error = CsvFile::parse(&padded(16_385)).err().unwrap();
+            assert_eq!(error.to_string(), "line 2 has more than 16384 cells");
+            let quoted = format!("a{delimiter}b\n1{delimiter}\"{}\"\n", delimiter.repeat(20_000));
+            assert_eq!(CsvFile::parse(&quoted).unwrap().rows[0].cells[1].len(), 20_000);
+        }
+    }
 
     #[test]
     fn every_dialect_gives_the_same_cells() {

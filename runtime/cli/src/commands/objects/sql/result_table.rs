@@ -21,20 +21,19 @@ struct Cell {
 /// Renders the rows below their column names. If there are several columns, long values are truncated to fit
 /// `screen_width`.
 pub(super) fn render(result: &SqlResult, screen_width: Option<usize>) -> String {
-    let to_cells = |row: &Vec<JsonSqlValue>| row.iter().map(|value| to_cell(&value.0)).collect();
-    let mut rows: Vec<Vec<Cell>> = result.rows.iter().map(to_cells).collect();
-    let header = result.columns.iter().map(|name| Cell { text: escape(name), is_number: false });
-    rows.insert(0, header.collect());
-    let column_width = |index: usize| {
-        let cells = rows.iter().filter_map(|row| row.get(index));
-        cells.map(|cell| cell.text.width()).max().unwrap_or(0)
-    };
-    let widths: Vec<usize> = (0..result.columns.len()).map(column_width).collect();
+    // The cells are created twice, because storing them would double the memory.
+    let to_cells = |row: &Vec<JsonSqlValue>| Vec::from_iter(row.iter().map(|value| to_cell(&value.0)));
+    let header = || result.columns.iter().map(|name| Cell { text: escape(name), is_number: false }).collect();
+    let rows = || std::iter::once(header()).chain(result.rows.iter().map(to_cells));
+    let mut widths = vec![0; result.columns.len()];
+    for row in rows() {
+        widths.iter_mut().zip(row).for_each(|(width, cell)| *width = cell.text.width().max(*width));
+    }
     let screen_width = screen_width.filter(|_| widths.len() > 1);
     let width_max = screen_width.map_or(WIDTH_MAX, |screen_width| widest_fit(&widths, screen_width));
 
     let (mut text, mut is_truncated) = (String::new(), false);
-    for row in rows {
+    for row in rows() {
         let mut line = String::new();
         for (mut cell, width) in row.into_iter().zip(&widths) {
             if screen_width.is_some() && !cell.is_number && cell.text.width() > width_max {
