@@ -18,6 +18,7 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use wasmtime::{Trap, UpdateDeadline};
 
+use crate::preempted::PreemptedCall;
 use crate::scheduler::TimeSlice;
 use crate::stop::TimeoutKind;
 
@@ -31,6 +32,8 @@ pub(crate) struct TimeLimiter {
     run_max: Duration,
     deadline: Option<Instant>,
     clock: CpuClock,
+    /// Set for a guest.
+    pub(crate) workload: Option<Arc<str>>,
 }
 
 /// The CPU time that a call has used. Clones share state.
@@ -54,7 +57,7 @@ struct CpuClockState {
 
 impl TimeLimiter {
     pub(crate) fn new(run_max: Duration) -> TimeLimiter {
-        TimeLimiter { run_max, deadline: None, clock: CpuClock::default() }
+        TimeLimiter { run_max, deadline: None, clock: CpuClock::default(), workload: None }
     }
 
     /// Starts timing a call. The call must be polled through the returned clock.
@@ -98,12 +101,17 @@ impl TimeLimiter {
         if self.is_past_deadline() {
             return self.expire(TimeoutKind::Deadline);
         }
-        if used < SHORT_CALL_MAX {
-            return Ok(UpdateDeadline::YieldCustom(1, Box::pin(tokio::task::yield_now())));
-        }
-        let state = Arc::clone(&self.clock.0);
-        state.cpu_bound.store(true, Ordering::Relaxed);
-        Ok(UpdateDeadline::YieldCustom(1, Box::pin(async move { state.time_slice.yield_now().await })))
+        let preempted = self.workload.as_ref().and_then(|workload| PreemptedCall::new(workload, used));
+        let long_call = (used >= SHORT_CALL_MAX).then(|| Arc::clone(&self.clock.0));
+        self.clock.0.cpu_bound.fetch_or(long_call.is_some(), Ordering::Relaxed);
+        let pause = async move {
+            match long_call {
+                Some(state) => state.time_slice.yield_now().await,
+                None => tokio::task::yield_now().await,
+            }
+            drop(preempted);
+        };
+        Ok(UpdateDeadline::YieldCustom(1, Box::pin(pause)))
     }
 
     /// Acts like a tick in the middle of an import that is known to be CPU-bound. Fails if the call has run
@@ -314,11 +322,14 @@ mod tests {
             burn(RUN_MAX / 10);
         });
         let mut call = Box::pin(meter_cpu(work, |used| cpu += used));
+        let start_ns = thread_time_ns();
         assert!(poll(&mut call).is_pending());
         burn(RUN_MAX);
         assert!(poll(&mut call).is_ready());
         drop(call);
-        assert!((RUN_MAX / 5..RUN_MAX).contains(&cpu), "{cpu:?}");
+        // In a virtual machine, a thread's clock can jump, so the polls may take longer than they burn.
+        let total = Duration::from_nanos(thread_time_ns() - start_ns);
+        assert!((RUN_MAX / 5..=total - RUN_MAX).contains(&cpu), "{cpu:?} of {total:?}");
     }
 
     #[tokio::test]

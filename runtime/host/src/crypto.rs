@@ -85,7 +85,7 @@ impl wit::Host for Guest {
         let memory_bytes = self.limits.memory_bytes;
         // The job reports invalid parameters, and allocates nothing for them.
         let table_bytes = parameters.check(memory_bytes).map_or(0, |()| parameters.table_bytes());
-        let Some(_reservations) = self.limiter.reserve_beside(table_bytes) else {
+        let Some(_reservation) = self.limiter.reserve_beside(table_bytes) else {
             let message = "scrypt cannot run now, because the guests on this node have used up their memory";
             return Ok(Err(wit::CryptoError::Failed(message.into())));
         };

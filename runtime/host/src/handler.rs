@@ -177,6 +177,7 @@ impl HandlerInstance {
         limits: &Limits,
         context: InstanceContext,
     ) -> Result<HandlerInstance, InstantiateError> {
+        crate::memory::make_room(context.is_stateless).await;
         let slot = InstanceSlot::try_acquire().ok_or_else(|| {
             InstantiateError::Host(format!(
                 "this process has reached its limit of {} instances",
@@ -185,12 +186,14 @@ impl HandlerInstance {
         })?;
         let InstanceContext { info, config, log, outgoing, clock, recipients, gateway, spans, is_stateless } =
             context;
+        let mut time_limiter = TimeLimiter::new(Duration::from_millis(limits.deadline_ms.into()));
+        time_limiter.workload = Some(Arc::clone(&info.workload));
         let guest = Guest {
             info,
             config,
             log: InstanceLog::new(log),
             limiter: if is_stateless { StoreLimiter::stateless(limits) } else { StoreLimiter::new(limits) },
-            time_limiter: TimeLimiter::new(Duration::from_millis(limits.deadline_ms.into())),
+            time_limiter,
             transaction: TransactionSlot::new(is_stateless),
             buckets: Buckets::new(limits),
             database: handler.sql.clone().map(Database::new),

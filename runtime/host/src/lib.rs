@@ -76,6 +76,7 @@ mod missing_imports;
 mod objects;
 mod outline;
 mod plain_store;
+mod preempted;
 mod pure;
 mod queries;
 mod ranges;
@@ -114,13 +115,17 @@ pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHa
 pub use host::{AdmitError, AdmittedComponent, Host, HostError, LoadError};
 pub use limits::{Limits, LimitsError};
 pub use logs::{ErrorTail, GuestLine, LogLevel, LogSink, SharedLog};
-pub use memory::{has_spare_guest_memory, is_guest_memory_low, is_stateless_memory_low, set_memory_limit};
+pub use memory::{
+    INSTANCE_BYTES_MIN, IdleInstances, guest_memory_bytes, has_spare_guest_memory, register_idle_instances,
+    restore_memory_headroom, set_memory_limit,
+};
 pub use options::{CompileLimits, Compiler, HostOptions};
 pub use outgoing::{
     BODY_BUFFER_BYTES_MAX, OutgoingBody, OutgoingError, OutgoingHttp, OutgoingResponse, OutgoingTimeouts,
     RequestSlot,
 };
 pub use outline::{ImportStatus, Inspection, inspect};
+pub use preempted::is_cpu_saturated;
 pub use recipients::{RecipientError, Recipients};
 pub use rejection::ComponentRejection;
 pub use scheduler::parallelism;

@@ -10,7 +10,6 @@ use crate::stop::LimitHit;
 ///
 /// An approved growth is counted even if the allocation then fails. Otherwise a guest could lower its count
 /// by failing on purpose.
-#[derive(Debug)]
 pub(crate) struct StoreLimiter {
     memory_bytes_max: u64,
     table_elements_max: u32,
@@ -19,8 +18,6 @@ pub(crate) struct StoreLimiter {
     memory_bytes: u64,
     /// This store's part of the memory of all guests.
     reservation: MemoryReservation,
-    /// Its part of the memory of stateless guests, if it is one.
-    stateless_reservation: Option<MemoryReservation>,
     table_elements: u64,
     /// The limit that the guest hit most recently. The guest gets an error and may continue. If it traps,
     /// this limit is reported as the cause.
@@ -45,17 +42,13 @@ impl StoreLimiter {
             tables_max: limits.tables,
             memory_bytes: 0,
             reservation: MemoryReservation::default(),
-            stateless_reservation: None,
             table_elements: 0,
             hit: None,
         }
     }
 
     pub(crate) fn stateless(limits: &Limits) -> StoreLimiter {
-        StoreLimiter {
-            stateless_reservation: Some(MemoryReservation::stateless()),
-            ..StoreLimiter::new(limits)
-        }
+        StoreLimiter { reservation: MemoryReservation::new(true), ..StoreLimiter::new(limits) }
     }
 
     pub(crate) fn memory_bytes(&self) -> u64 {
@@ -63,10 +56,9 @@ impl StoreLimiter {
     }
 
     /// Reserves memory that the host uses on the guest's behalf, from the same pools as the guest's own.
-    pub(crate) fn reserve_beside(&self, bytes: u64) -> Option<Vec<MemoryReservation>> {
-        let stateless = self.stateless_reservation.as_ref().map(|_| MemoryReservation::stateless());
-        let reservations = stateless.into_iter().chain([MemoryReservation::default()]);
-        reservations.map(|mut reservation| reservation.grow(bytes).ok().map(|()| reservation)).collect()
+    pub(crate) fn reserve_beside(&self, bytes: u64) -> Option<MemoryReservation> {
+        let mut reservation = self.reservation.sibling();
+        reservation.grow(bytes).ok().map(|()| reservation)
     }
 
     pub(crate) fn clear_hit(&mut self) {
@@ -100,8 +92,11 @@ impl ResourceLimiter for StoreLimiter {
             self.hit = Some(LimitHit::Memory(self.memory_bytes_max));
             return Ok(false);
         }
-        let mut reservations = self.stateless_reservation.iter_mut().chain([&mut self.reservation]);
-        if let Err(bytes_max) = reservations.try_for_each(|reservation| reservation.grow(growth)) {
+        let result = match current {
+            0 => self.reservation.add_initial(growth),
+            _ => self.reservation.grow(growth),
+        };
+        if let Err(bytes_max) = result {
             self.hit = Some(LimitHit::TotalMemory(bytes_max));
             return Ok(false);
         }

@@ -24,9 +24,20 @@ pub(crate) async fn memory_exceeded(child: Option<u32>, bytes_max: u64) {
 }
 
 fn resident_bytes(process: &str) -> Option<u64> {
+    statm_bytes(process).map(|[_, resident, _]| resident)
+}
+
+/// Returns the resident memory of this process that no file backs.
+pub(crate) fn private_bytes() -> Option<u64> {
+    statm_bytes("self").map(|[_, resident, shared]| resident.saturating_sub(shared))
+}
+
+/// Returns the size of a process, its resident part, and the shared part of that.
+fn statm_bytes(process: &str) -> Option<[u64; 3]> {
     let pages = fs::read_to_string(format!("/proc/{process}/statm")).ok()?;
-    let resident: u64 = pages.split(' ').nth(1)?.parse().ok()?;
-    Some(resident * rustix::param::page_size() as u64)
+    let mut bytes =
+        pages.split(' ').map(|pages| Some(pages.parse::<u64>().ok()? * rustix::param::page_size() as u64));
+    Some([bytes.next()??, bytes.next()??, bytes.next()??])
 }
 
 #[cfg(test)]

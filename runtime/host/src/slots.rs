@@ -20,8 +20,6 @@ static SLOTS: SlotCounter = SlotCounter(AtomicUsize::new(0));
 struct SlotCounter(AtomicUsize);
 
 /// Returns the maximum number of handler instances in this process, derived from `vm.max_map_count`.
-///
-/// Warm instances should be evicted before this limit is reached, because instantiation fails beyond it.
 pub fn instances_max() -> usize {
     static MAX: OnceLock<usize> = OnceLock::new();
     *MAX.get_or_init(|| {

@@ -10,7 +10,11 @@ use crate::guest::Guest;
 
 impl wit::Host for Guest {
     fn send(&mut self, id: String, frame: wit::Frame) -> FeedResult {
-        self.change_sockets("send", |call, key| Ok(call.send_frame(key, &id, frame.into())))
+        let result = self.change_sockets("send", |call, key| Ok(call.send_frame(key, &id, frame.into())))?;
+        if result.is_err() && self.transaction.with(|call| Ok(call.has_stranded_socket()))?? {
+            wasmtime::bail!("the call's messages exceed event_bytes, and too many sockets would miss theirs");
+        }
+        Ok(result)
     }
 
     fn broadcast(&mut self, frame: wit::Frame, except: Vec<String>) -> FeedResult {

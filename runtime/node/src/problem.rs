@@ -32,6 +32,8 @@ pub struct Problem {
     pub challenge: Option<String>,
     /// Set if a class rejected the call before any method ran.
     pub reason: Option<RejectionReason>,
+    /// The limit of this node that has refused the call, for the metrics.
+    pub limit: Option<&'static str>,
 }
 
 impl Problem {
@@ -45,6 +47,15 @@ impl Problem {
             retry_after_s: None,
             challenge: None,
             reason: None,
+            limit: None,
+        }
+    }
+
+    /// Creates the `overloaded` error for a call that a setting in `limits` refuses.
+    pub fn at_limit(limit: &'static str, cause: impl std::fmt::Display) -> Problem {
+        Problem {
+            limit: Some(limit),
+            ..Problem::new(Code::Overloaded, format!("{cause} (`limits.{limit}`)"))
         }
     }
 

@@ -9,21 +9,23 @@
 mod backlog;
 mod layout;
 mod retention;
+mod shared_frames;
 #[cfg(test)]
 mod tests;
 mod update;
 
-use shardloom_protocol::live::{FeedEntry, FeedEvent, FrameRecipients};
+use shardloom_protocol::live::{FeedEntry, FeedEvent, SocketId};
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 pub use self::backlog::{read_backlog, resume_cursor};
 pub use self::layout::{decode_entries, head};
 pub use self::retention::{CALLS_RETAINED, RETENTION_MS, SubscriberPresence, has_rows_to_purge};
+use self::shared_frames::RECIPIENT_BYTES;
 pub use self::update::{FeedChange, FeedContext, FeedError, FeedUpdate, create, update};
 use crate::call::check_key;
 use crate::key_layout::TIMERS;
-use crate::limits::Rejection;
+use crate::limits::{EVENT_BYTES_MAX, Rejection};
 use crate::rows::{EVENTS, HEADS};
 use crate::state::Write;
 use crate::timers::{DUE, FEED_CLEANUP, TimerName, parse_due_row};
@@ -40,10 +42,12 @@ pub const STATE: &str = "state";
 const BROWSER_EVENTS: [&str; 2] = ["open", "error"];
 /// Bytes that one call may publish beyond `event_bytes`, so that one event can carry that much data.
 const TOPIC_ALLOWANCE_BYTES: usize = 256;
+/// Bytes beyond `event_bytes` for closing the sockets whose frames did not fit. They suffice for 16,384.
+const CLOSE_ALLOWANCE_BYTES: u32 = 1 << 20;
 
 impl Transaction {
-    /// Publishes an entry to the key's subscribers once the call commits. Consecutive equal frames for
-    /// different sockets share one entry.
+    /// Publishes an entry to the key's subscribers once the call commits. Equal frames for different
+    /// sockets share one entry.
     pub fn publish(&mut self, key: &str, entry: FeedEntry) -> Result<(), Rejection> {
         check_feed_key(key)?;
         match &entry {
@@ -55,23 +59,36 @@ impl Transaction {
             | FeedEntry::Frame(..)
             | FeedEntry::Close(..) => {}
         }
-        let (bytes, limit) = (self.entries_bytes + entry.bytes(), self.limits.event_bytes);
+        let shared = shared_frames::position(&self.entries, &entry);
+        let bytes = self.entries_bytes + if shared.is_some() { RECIPIENT_BYTES } else { entry.bytes() };
+        let limit = self.limits.event_bytes;
         if bytes > limit as usize + TOPIC_ALLOWANCE_BYTES {
             let message =
                 format!("this call's events and frames total {bytes} bytes; event_bytes allows {limit}");
             return Err(Rejection::TooLarge(message));
         }
         self.entries_bytes = bytes;
-        // Equal frames still count separately, because level 11 stores them so.
-        if let FeedEntry::Frame(FrameRecipients::One(socket), frame) = &entry
-            && let Some(FeedEntry::Frame(recipients, last_frame)) = self.entries.last_mut()
-            && last_frame == frame
-            && recipients.add(*socket)
-        {
-            return Ok(());
+        match shared.and_then(|(index, socket)| Some((self.entries.get_mut(index)?, socket))) {
+            Some((FeedEntry::Frame(recipients, _), socket)) => recipients.add(socket),
+            _ => self.entries.push(entry),
         }
-        self.entries.push(entry);
         Ok(())
+    }
+
+    /// Closes a socket after a frame for it was rejected, because programs ignore the errors of `send`.
+    pub(crate) fn close_after_missed_frame(&mut self, socket: SocketId) {
+        let bytes_max = (self.limits.event_bytes + CLOSE_ALLOWANCE_BYTES).min(EVENT_BYTES_MAX) as usize;
+        if self.entries_bytes + RECIPIENT_BYTES > bytes_max + TOPIC_ALLOWANCE_BYTES {
+            self.has_stranded_socket = true;
+        } else {
+            self.entries_bytes += RECIPIENT_BYTES;
+            self.entries.push(shared_frames::missed_frame(socket));
+        }
+    }
+
+    /// Returns whether a socket has missed a frame and could not be closed. The call must then fail.
+    pub fn has_stranded_socket(&self) -> bool {
+        self.has_stranded_socket
     }
 
     /// Validates an ephemeral event for the key's subscribers.

@@ -4,6 +4,8 @@
 //! notifications or as replies to polls, in any order, and may be duplicated or lost. Each [`Subscriber`]
 //! follows the links independently. If a link is missing, the node polls the owner for it.
 
+mod parked;
+
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
@@ -14,6 +16,7 @@ use shardloom_protocol::live::{
 };
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
+pub use self::parked::{FeedPosition, ParkedSubscribers};
 use crate::feed::ALL_TOPICS;
 use crate::limits::EVENT_BYTES_MAX;
 use crate::sockets::{FrameFilter, SocketOutput};
@@ -251,6 +254,20 @@ impl Subscriber {
 
     pub fn topics(&self) -> &Topics {
         &self.topics
+    }
+
+    /// Returns the subscriber's position if it has read everything that the node knows of.
+    pub fn idle_position(&self, cache: &FeedCache) -> Option<FeedPosition> {
+        let Subscriber { cursor, ephemeral_seen, .. } = *self;
+        let is_idle = cache.newest == Some(cursor)
+            && ephemeral_seen == cache.ephemeral_count()
+            && cache.links.last_key_value().is_none_or(|(after, _)| after.call < cursor.call);
+        is_idle.then_some(FeedPosition { cursor, ephemeral_seen })
+    }
+
+    /// Continues at the position that the subscriber has reached while it was parked.
+    pub fn skip_to(&mut self, position: FeedPosition) {
+        FeedPosition { cursor: self.cursor, ephemeral_seen: self.ephemeral_seen } = position;
     }
 
     /// Reads the next entries. `emit` receives each event with its ID, and each ephemeral event without one.

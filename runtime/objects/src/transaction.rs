@@ -52,6 +52,7 @@ pub struct Transaction {
     /// The feed entries published. `entries_bytes` is their size.
     pub(crate) entries: Vec<FeedEntry>,
     pub(crate) entries_bytes: usize,
+    pub(crate) has_stranded_socket: bool,
     /// The key and socket, if the call is a connect hook.
     pub(crate) connecting: Option<Box<(String, NewSocket)>>,
     /// The number of `changes` that belong to the SQL database.
@@ -101,6 +102,7 @@ impl Transaction {
             sent: 0,
             entries: Vec::new(),
             entries_bytes: 0,
+            has_stranded_socket: false,
             connecting: None,
             page_rows: 0,
             has_open_sql_transaction: false,

@@ -111,16 +111,21 @@ pub enum FrameRecipients {
 }
 
 impl FrameRecipients {
-    /// Adds a socket to the recipients that are listed by ID. Returns false if that is not possible, or if
-    /// the socket is among them already.
-    pub fn add(&mut self, socket: SocketId) -> bool {
+    /// Adds a socket to the recipients.
+    pub fn add(&mut self, socket: SocketId) {
         match self {
-            FrameRecipients::One(first) if *first != socket => {
-                *self = FrameRecipients::Several([*first, socket].into());
-                true
-            }
-            FrameRecipients::Several(sockets) => sockets.insert(socket),
-            FrameRecipients::One(_) | FrameRecipients::AllExcept(_) => false,
+            FrameRecipients::One(first) => *self = FrameRecipients::Several([*first, socket].into()),
+            FrameRecipients::AllExcept(sockets) => sockets.retain(|other| *other != socket),
+            FrameRecipients::Several(sockets) => drop(sockets.insert(socket)),
+        }
+    }
+
+    /// Returns the recipients if they are listed by ID.
+    pub fn audience(&self) -> Option<Audience<'_>> {
+        match self {
+            FrameRecipients::One(socket) => Some(Audience::One(*socket)),
+            FrameRecipients::AllExcept(_) => None,
+            FrameRecipients::Several(sockets) => Some(Audience::Several(sockets)),
         }
     }
 
@@ -132,6 +137,29 @@ impl FrameRecipients {
                 FrameRecipients::AllExcept(sockets) => 1 + sockets.len(),
                 FrameRecipients::Several(sockets) => 1 + sockets.len(),
             }
+    }
+}
+
+/// The only sockets that an entry concerns.
+#[derive(Clone, Copy, Debug)]
+pub enum Audience<'a> {
+    One(SocketId),
+    Several(&'a BTreeSet<SocketId>),
+}
+
+impl Audience<'_> {
+    pub fn contains(self, socket: &SocketId) -> bool {
+        match self {
+            Audience::One(own) => own == *socket,
+            Audience::Several(sockets) => sockets.contains(socket),
+        }
+    }
+
+    pub fn for_each(self, mut visit: impl FnMut(SocketId)) {
+        match self {
+            Audience::One(socket) => visit(socket),
+            Audience::Several(sockets) => sockets.iter().copied().for_each(visit),
+        }
     }
 }
 
@@ -332,6 +360,17 @@ impl FeedEntry {
     const OVERHEAD_BYTES: usize = 8;
     /// An upper bound on the encoded size of a socket ID.
     const SOCKET_BYTES: usize = size_of::<SocketId>() + 3;
+
+    /// Returns the sockets that the entry concerns, or `None` if it may concern any subscriber.
+    pub fn audience(&self) -> Option<Audience<'_>> {
+        match self {
+            FeedEntry::Event(_) | FeedEntry::Recheck(_) => None,
+            FeedEntry::Closed(socket) | FeedEntry::Connected(socket) | FeedEntry::Close(socket, _) => {
+                Some(Audience::One(*socket))
+            }
+            FeedEntry::Frame(recipients, _) => recipients.audience(),
+        }
+    }
 
     /// Returns an upper bound on the entry's size in a row.
     pub fn bytes(&self) -> usize {

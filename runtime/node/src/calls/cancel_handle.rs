@@ -16,6 +16,11 @@ impl<T> CancelHandle<T> {
         self.0.lock().take()
     }
 
+    /// Returns whether the call has neither started nor been cancelled.
+    pub fn is_queued(&self) -> bool {
+        self.0.lock().is_some()
+    }
+
     /// Starts the call and returns its input, or `None` if it was cancelled.
     pub fn start(&self) -> Option<T> {
         self.take()

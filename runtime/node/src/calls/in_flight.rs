@@ -1,29 +1,48 @@
 //! Limits the number and size of a node's in-flight calls, so that callers cannot exhaust its memory.
 //!
 //! The size of a reply is unknown in advance, so a call is checked three times: when it arrives, when it
-//! starts, and when its guest has replied but nothing is written yet.
+//! starts, and when its guest has replied but nothing is written yet. Each workload may hold only a
+//! [share](super::shares) of both limits.
 
+use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use parking_lot::RwLock;
 use prometheus_client::metrics::gauge::Gauge;
 
+use super::shares::is_within_share;
 use crate::problem::{Code, Problem};
 
 /// The limits on in-flight calls and bytes, and the current usage.
 #[derive(Debug)]
 pub struct InFlightLimiter {
+    totals: Arc<Totals>,
+    shares: RwLock<HashMap<String, Arc<InFlightShare>>>,
+}
+
+#[derive(Debug)]
+struct Totals {
     calls: AtomicU64,
     bytes: AtomicU64,
     calls_max: u64,
     bytes_max: u64,
-    gauge: Gauge,
+    /// For the calls and for the bytes.
+    gauges: [Gauge; 2],
+}
+
+/// The calls and bytes of one workload.
+#[derive(Debug)]
+pub struct InFlightShare {
+    totals: Arc<Totals>,
+    calls: AtomicU64,
+    bytes: AtomicU64,
 }
 
 /// Replies up to this size are not counted after the call ends, because connections are limited and each has
 /// one reply.
-const SMALL_REPLY_BYTES: usize = 64 << 10;
+pub const SMALL_REPLY_BYTES: usize = 64 << 10;
 /// The factor by which replies of executed calls may exceed the byte limit. Dropping such a reply is the last
 /// resort.
 const REPLY_OVERCOMMIT_FACTOR: u64 = 2;
@@ -71,15 +90,15 @@ pub struct InFlightPermit {
 /// The bytes of a reply, counted until drop.
 #[derive(Debug)]
 struct ReplyReservation {
-    limiter: Arc<InFlightLimiter>,
+    share: Arc<InFlightShare>,
     budget: Option<Arc<ConnectionBudget>>,
     bytes: AtomicU64,
 }
 
 impl ReplyReservation {
-    fn new(in_flight: &Arc<InFlightLimiter>) -> ReplyReservation {
+    fn new(share: &Arc<InFlightShare>) -> ReplyReservation {
         let budget = BUDGET.try_with(Arc::clone).ok();
-        ReplyReservation { limiter: Arc::clone(in_flight), budget, bytes: AtomicU64::new(0) }
+        ReplyReservation { share: Arc::clone(share), budget, bytes: AtomicU64::new(0) }
     }
 
     /// Replaces the reserved size with `bytes`.
@@ -88,7 +107,7 @@ impl ReplyReservation {
         if delta == 0 {
             return;
         }
-        self.limiter.bytes.fetch_add(delta, Ordering::Relaxed);
+        self.share.add_bytes(delta);
         if let Some(budget) = &self.budget {
             budget.bytes.fetch_add(delta, Ordering::Relaxed);
         }
@@ -102,15 +121,53 @@ impl Drop for ReplyReservation {
 }
 
 impl InFlightLimiter {
-    /// Creates a limiter that reports the number of calls to `gauge`.
-    pub fn new(calls_max: u64, bytes_max: u64, gauge: Gauge) -> Arc<InFlightLimiter> {
-        Arc::new(InFlightLimiter {
-            calls: AtomicU64::new(0),
-            bytes: AtomicU64::new(0),
-            calls_max,
-            bytes_max,
-            gauge,
-        })
+    /// Creates a limiter that adds its calls and its bytes to the two `gauges`.
+    pub fn new(calls_max: u64, bytes_max: u64, gauges: [Gauge; 2]) -> InFlightLimiter {
+        let totals =
+            Totals { calls: AtomicU64::new(0), bytes: AtomicU64::new(0), calls_max, bytes_max, gauges };
+        InFlightLimiter { totals: Arc::new(totals), shares: RwLock::default() }
+    }
+
+    pub fn share_of(&self, workload: &str) -> Arc<InFlightShare> {
+        if let Some(share) = self.shares.read().get(workload) {
+            return Arc::clone(share);
+        }
+        let mut shares = self.shares.write();
+        if shares.len() == shares.capacity() {
+            shares.retain(|_, share| Arc::strong_count(share) > 1);
+        }
+        let (totals, (calls, bytes)) = (Arc::clone(&self.totals), Default::default());
+        Arc::clone(shares.entry(workload.to_owned()).or_insert(Arc::new(InFlightShare {
+            totals,
+            calls,
+            bytes,
+        })))
+    }
+
+    /// Returns the number of calls in flight.
+    pub fn calls(&self) -> u64 {
+        self.totals.calls.load(Ordering::Relaxed)
+    }
+}
+
+impl InFlightShare {
+    /// Adds to the counted bytes. The sum wraps, so that `delta` can be negative.
+    fn add_bytes(&self, delta: u64) {
+        if delta != 0 {
+            self.bytes.fetch_add(delta, Ordering::Relaxed);
+            self.totals.bytes.fetch_add(delta, Ordering::Relaxed);
+            self.totals.gauges[1].inc_by(delta as i64);
+        }
+    }
+
+    /// Checks the counted bytes. The share ignores the caller's `own` bytes, so that one body can fill the limit.
+    fn check_bytes(&self, own: u64) -> Result<(), Problem> {
+        let (held, used) = (self.bytes.load(Ordering::Relaxed), self.totals.bytes.load(Ordering::Relaxed));
+        let max = self.totals.bytes_max;
+        if used <= max && is_within_share(held.saturating_sub(own), used.saturating_sub(own), max) {
+            return Ok(());
+        }
+        Err(Problem::at_limit("calls_in_flight_bytes_max", "too many calls in flight on this node"))
     }
 
     /// Admits a call with a body of up to `bytes`. Fails with `overloaded` if either limit is reached, or the
@@ -118,12 +175,14 @@ impl InFlightLimiter {
     pub fn reserve(self: &Arc<Self>, bytes: u64) -> Result<InFlightPermit, Problem> {
         // Create the permit first, so that dropping it undoes the increments if a limit is exceeded.
         let permit = InFlightPermit { bytes, reply: ReplyReservation::new(self) };
-        let calls = self.calls.fetch_add(1, Ordering::Relaxed) + 1;
-        let bytes = self.bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
-        self.gauge.inc();
-        if calls > self.calls_max || bytes > self.bytes_max {
-            return Err(overloaded());
+        let held = self.calls.fetch_add(1, Ordering::Relaxed);
+        let used = self.totals.calls.fetch_add(1, Ordering::Relaxed);
+        self.totals.gauges[0].inc();
+        self.add_bytes(bytes);
+        if used >= self.totals.calls_max || !is_within_share(held, used, self.totals.calls_max) {
+            return Err(Problem::at_limit("calls_in_flight_max", "too many calls in flight on this node"));
         }
+        self.check_bytes(bytes)?;
         permit.reply.budget.as_ref().map_or(Ok(()), |budget| budget.check())?;
         Ok(permit)
     }
@@ -131,9 +190,9 @@ impl InFlightLimiter {
     /// Counts bytes that belong to no call yet, until the result is dropped. Fails with `overloaded`.
     pub fn reserve_bytes(self: &Arc<Self>, bytes: u64) -> Result<impl Send + use<>, Problem> {
         let reservation =
-            ReplyReservation { limiter: Arc::clone(self), budget: None, bytes: AtomicU64::new(0) };
+            ReplyReservation { share: Arc::clone(self), budget: None, bytes: AtomicU64::new(0) };
         reservation.set(bytes);
-        if self.bytes.load(Ordering::Relaxed) > self.bytes_max { Err(overloaded()) } else { Ok(reservation) }
+        self.check_bytes(bytes).map(|()| reservation)
     }
 
     /// Counts a reply until its bytes are dropped, however slowly the caller reads. The call cannot be
@@ -145,7 +204,8 @@ impl InFlightLimiter {
         if reply.len() <= SMALL_REPLY_BYTES {
             return Ok(reply);
         }
-        if self.bytes.load(Ordering::Relaxed) > self.bytes_max.saturating_mul(REPLY_OVERCOMMIT_FACTOR) {
+        let Totals { bytes, bytes_max, .. } = &*self.totals;
+        if bytes.load(Ordering::Relaxed) > bytes_max.saturating_mul(REPLY_OVERCOMMIT_FACTOR) {
             let message =
                 "the call was executed, but this node cannot buffer its reply: too many replies are unread";
             return Err(Problem::new(Code::OwnerLost, message));
@@ -154,20 +214,14 @@ impl InFlightLimiter {
         reservation.set(reply.len() as u64);
         Ok(Bytes::from_owner(TrackedReply { reply, _reservation: reservation }))
     }
-
-    /// Returns the number of calls in flight.
-    pub fn calls(&self) -> u64 {
-        self.calls.load(Ordering::Relaxed)
-    }
 }
 
 impl InFlightPermit {
     /// Reserves `bytes` more. Fails with `overloaded` if that exceeds the limit.
     pub fn grow(&mut self, bytes: u64) -> Result<(), Problem> {
         self.bytes += bytes;
-        let in_flight = &self.reply.limiter;
-        let total = in_flight.bytes.fetch_add(bytes, Ordering::Relaxed).saturating_add(bytes);
-        if total > in_flight.bytes_max { Err(overloaded()) } else { Ok(()) }
+        self.reply.share.add_bytes(bytes);
+        self.reply.share.check_bytes(self.bytes)
     }
 
     /// Reserves at least `bytes` for a call that has already run. Beyond the limit, later calls are rejected.
@@ -180,9 +234,7 @@ impl InFlightPermit {
     /// `overloaded`.
     pub fn start(&self, reply_bytes: usize) -> Result<(), Problem> {
         self.reply.set(0);
-        if self.reply.limiter.bytes.load(Ordering::Relaxed) > self.reply.limiter.bytes_max {
-            return Err(overloaded());
-        }
+        self.reply.share.check_bytes(self.bytes)?;
         self.reply.budget.as_ref().map_or(Ok(()), |budget| budget.check())?;
         self.reply.set(counted_bytes(reply_bytes));
         Ok(())
@@ -217,20 +269,13 @@ impl AsRef<[u8]> for TrackedReply {
     }
 }
 
-fn overloaded() -> Problem {
-    Problem::new(
-        Code::Overloaded,
-        "too many calls in flight on this node (`limits.calls_in_flight_max`, \
-         `limits.calls_in_flight_bytes_max`)",
-    )
-}
-
 impl Drop for InFlightPermit {
     fn drop(&mut self) {
-        let in_flight = &self.reply.limiter;
-        in_flight.calls.fetch_sub(1, Ordering::Relaxed);
-        in_flight.bytes.fetch_sub(self.bytes, Ordering::Relaxed);
-        in_flight.gauge.dec();
+        let share = &self.reply.share;
+        share.add_bytes(self.bytes.wrapping_neg());
+        share.calls.fetch_sub(1, Ordering::Relaxed);
+        share.totals.calls.fetch_sub(1, Ordering::Relaxed);
+        share.totals.gauges[0].dec();
     }
 }
 
@@ -239,25 +284,37 @@ mod tests {
     use super::*;
 
     #[test]
+    fn one_workload_leaves_room_for_another() {
+        for bytes in [0, 1 << 20] {
+            let limiter = InFlightLimiter::new(1000, 64 << 20, Default::default());
+            let held = Vec::from_iter(std::iter::from_fn(|| limiter.share_of("busy").reserve(bytes).ok()));
+            assert_eq!(held.len(), if bytes == 0 { 876 } else { 57 });
+            assert!(limiter.share_of("quiet").reserve(bytes).is_ok_and(|permit| permit.start(0).is_ok()));
+        }
+    }
+
+    #[test]
     fn rejected_call_reserves_nothing() {
-        let in_flight = InFlightLimiter::new(2, 100, Gauge::default());
-        let first = in_flight.reserve(90).unwrap();
-        assert_eq!(in_flight.reserve(11).unwrap_err().code, Code::Overloaded);
-        let second = in_flight.reserve(10).unwrap();
+        let in_flight = InFlightLimiter::new(2, 100, Default::default()).share_of("w");
+        let first = in_flight.reserve(80).unwrap();
+        assert_eq!(in_flight.reserve(21).unwrap_err().code, Code::Overloaded);
+        let second = in_flight.reserve(20).unwrap();
         assert!(in_flight.reserve(0).is_err());
         drop(first);
-        assert!(in_flight.reserve(90).is_ok());
+        assert!(in_flight.reserve(80).is_ok());
         drop(second);
         let mut growing_permit = in_flight.reserve(0).unwrap();
         assert!(growing_permit.grow(100).is_ok() && growing_permit.grow(1).is_err());
         drop(growing_permit);
-        assert_eq!(in_flight.calls(), 0);
+        assert_eq!(in_flight.totals.calls.load(Ordering::Relaxed), 0);
     }
 
     #[tokio::test]
     async fn only_slow_reader_is_rejected() {
-        let (in_flight, budget) =
-            (InFlightLimiter::new(10, 10 << 20, Gauge::default()), ConnectionBudget::new(1 << 20));
+        let (in_flight, budget) = (
+            InFlightLimiter::new(10, 10 << 20, Default::default()).share_of("w"),
+            ConnectionBudget::new(1 << 20),
+        );
         let reply = || Bytes::from(vec![0; 1 << 20]);
         let (queued, unread) = Arc::clone(&budget)
             .scope(async { (in_flight.reserve(0).unwrap(), in_flight.track_reply(reply())) })
@@ -285,7 +342,7 @@ mod tests {
 
     #[test]
     fn forwarded_replies_may_double_limit() {
-        let in_flight = InFlightLimiter::new(10, 4 << 20, Gauge::default());
+        let in_flight = InFlightLimiter::new(10, 4 << 20, Default::default()).share_of("w");
         let replies: Vec<_> = (0..20).map(|_| in_flight.track_reply(vec![0; 1 << 20].into())).collect();
         assert_eq!(replies.iter().flatten().count(), 9);
         assert_eq!(replies[9].as_ref().unwrap_err().code, Code::OwnerLost);
@@ -294,7 +351,7 @@ mod tests {
 
     #[test]
     fn expected_reply_is_reserved_early() {
-        let in_flight = InFlightLimiter::new(10, 1 << 20, Gauge::default());
+        let in_flight = InFlightLimiter::new(10, 1 << 20, Default::default()).share_of("w");
         let [first, second] = [(); 2].map(|()| in_flight.reserve(0).unwrap());
         first.start(2 << 20).unwrap();
         assert!(second.start(0).is_err());

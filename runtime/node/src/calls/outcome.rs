@@ -15,6 +15,8 @@ use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use crate::problem::{Code, Problem};
 use crate::telemetry::workload_metrics::STATUS_5XX;
 
+const MEMORY_LIMIT: &str = "guests_memory_bytes_max";
+
 /// A guest's response, and where it was produced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CallResponse {
@@ -147,7 +149,8 @@ pub fn classify(result: Result<Reply, CallError>) -> Result<Result<GuestReply, G
         Err(CallError::Failure(failure)) => Ok(Err(to_guest_failure(failure))),
         Err(error) => Err(match &error {
             CallError::Limit(LimitHit::TotalMemory(_)) => {
-                Problem::new(Code::Overloaded, error.to_string()).executed(Executed::RolledBack)
+                let problem = Problem::new(Code::Overloaded, error.to_string());
+                Problem { limit: Some(MEMORY_LIMIT), ..problem }.executed(Executed::RolledBack)
             }
             CallError::Limit(_) => Problem::new(Code::GuestLimit, error.to_string()),
             CallError::Timeout(_) => Problem::new(Code::GuestTimeout, error.to_string()),
@@ -172,7 +175,8 @@ pub fn instantiate_problem(error: &InstantiateError) -> Problem {
         InstantiateError::Host(_) => Code::Internal,
     };
     // Its start code may have run, but the call has not.
-    Problem::new(code, error.to_string()).executed(Executed::No)
+    let limit = (code == Code::Overloaded).then_some(MEMORY_LIMIT);
+    Problem { limit, ..Problem::new(code, error.to_string()) }.executed(Executed::No)
 }
 
 /// Encodes a reply for the log, so that it can be replayed if the first response is lost. Returns no bytes if

@@ -3,10 +3,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
-use shardloom_host::is_guest_memory_low;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::tasks::{ShardTasks, SubmitOutcome, TaskName};
@@ -15,6 +14,7 @@ use tokio::sync::oneshot;
 use tokio_util::task::TaskTracker;
 
 use super::outcome::CallOutcome;
+use super::overload::Overload;
 use super::records::load_meter::SampleWindow;
 use super::records::loads::LoadCounter;
 use super::request::RequestIds;
@@ -29,7 +29,7 @@ use super::task::{QueuedCall, ShardTask, TaskContext};
 use crate::guests::GuestRuntime;
 use crate::view::{View, Workload};
 
-/// The number of calls between checks of total guest memory. Eviction scans every shard.
+/// The number of calls between counts of the idle instances.
 const CALLS_PER_CHECK: u64 = 64;
 
 /// A shard's tasks and counters on this node.
@@ -52,11 +52,12 @@ impl ShardSlot {
 /// The slots of all shards.
 pub struct ShardSlots {
     slots: Vec<Arc<ShardSlot>>,
-    context: Arc<TaskContext>,
+    pub(super) context: Arc<TaskContext>,
+    pub overload: Overload,
     ids: Arc<RequestIds>,
     tracker: TaskTracker,
-    /// A logical clock that orders entries by last use.
-    clock: AtomicU64,
+    created_at: Instant,
+    call_count: AtomicU64,
     tasks: Arc<AtomicUsize>,
     tasks_max: usize,
     queue_max: usize,
@@ -88,7 +89,9 @@ impl ShardSlots {
             context,
             ids,
             tracker,
-            clock: AtomicU64::new(0),
+            overload: Overload::default(),
+            created_at: Instant::now(),
+            call_count: AtomicU64::new(0),
             tasks: Arc::default(),
             tasks_max,
             queue_max,
@@ -134,9 +137,8 @@ impl ShardSlots {
         start: TaskStart,
     ) -> Result<Option<CallerGate<'_>>, QueueFull> {
         let slot = self.slot(shard).ok_or(QueueFull)?;
-        let used = self.clock.fetch_add(1, Ordering::Relaxed);
-        let is_memory_low = used.is_multiple_of(CALLS_PER_CHECK) && is_guest_memory_low();
-        if is_memory_low || self.is_at_capacity(used) {
+        let used = self.stamp(call.queued_at);
+        if self.is_at_capacity() {
             self.evict();
         }
         let epoch = call.permit.epoch();
@@ -156,10 +158,6 @@ impl ShardSlots {
         self.tasks.fetch_add(usize::from(added_workload_task), Ordering::Relaxed);
         // Unlock only now, so that the task is counted before it can be uncounted.
         drop(tasks);
-        // A new task creates an instance, which needs memory.
-        if added_workload_task && is_guest_memory_low() {
-            self.evict();
-        }
         if replaced {
             // This loses the guest's memory, but not the shard.
             tracing::error!(?name, %shard, "shard task exited unexpectedly");
@@ -180,8 +178,8 @@ impl ShardSlots {
 
     /// Returns whether the instance limit is reached, counting tasks and idle pooled instances. Idle
     /// instances are counted only periodically.
-    fn is_at_capacity(&self, used: u64) -> bool {
-        let should_check = used.is_multiple_of(CALLS_PER_CHECK);
+    fn is_at_capacity(&self) -> bool {
+        let should_check = self.call_count.fetch_add(1, Ordering::Relaxed).is_multiple_of(CALLS_PER_CHECK);
         let idle = if should_check {
             self.context.instances.idle_count() + self.context.residents.count()
         } else {
@@ -231,6 +229,8 @@ impl ShardSlots {
         self.context.instances.prune(|workload| view.workloads.contains_key(workload));
         self.context.residents.prune(|workload| Some(Activation::of(view.workloads.get(workload)?)));
         self.context.guests.host().close_idle_databases();
+        shardloom_host::restore_memory_headroom();
+        self.context.metrics.guest_memory_bytes.set(shardloom_host::guest_memory_bytes() as i64);
         self.context.cluster.flush_holds().request_flush();
     }
 
@@ -272,16 +272,29 @@ impl ShardSlots {
             self.context.instances.evict(EVICTION_DIVISOR) + self.context.residents.evict(EVICTION_DIVISOR);
         self.context.metrics.instances_evicted.inc_by(evicted_instances as u64);
         self.context.cluster.flush_holds().request_flush();
+        self.stop_oldest_tasks(|_| self.tasks_max / EVICTION_DIVISOR);
+    }
+
+    /// Converts a time to the number that orders tasks by last use.
+    pub(super) fn stamp(&self, time: Instant) -> u64 {
+        time.saturating_duration_since(self.created_at).as_nanos() as u64
+    }
+
+    /// Stops at least one idle task, or returns false. `count` gets their number, and says how many.
+    pub(super) fn stop_oldest_tasks(&self, count: impl FnOnce(usize) -> usize) -> bool {
         let mut idle: Vec<u64> = Vec::new();
         for slot in &self.slots {
             idle.extend(slot.tasks().idle());
         }
         if idle.is_empty() {
-            return;
+            return false;
         }
-        let eviction_count = (self.tasks_max / EVICTION_DIVISOR).clamp(1, idle.len());
-        let (_, newest_evicted, _) = idle.select_nth_unstable(eviction_count - 1);
-        let newest_evicted = *newest_evicted;
+        let last_index = count(idle.len()).clamp(1, idle.len()) - 1;
+        self.stop_tasks_until(*idle.select_nth_unstable(last_index).1);
+        true
+    }
+
+    pub(super) fn stop_tasks_until(&self, newest_evicted: u64) {
         for slot in &self.slots {
             let dropped_tasks = slot.tasks().evict(newest_evicted);
             self.tasks.fetch_sub(dropped_tasks, Ordering::Relaxed);

@@ -13,6 +13,7 @@ pub mod record_times;
 pub mod shutdown;
 pub mod subscriber_limits;
 pub mod subscriptions;
+pub mod wait_list;
 pub mod workload_locks;
 
 use std::sync::{Arc, OnceLock};
@@ -74,7 +75,7 @@ pub struct NodeServer {
     pub guests: Arc<GuestRuntime>,
     /// Routes calls to their shards.
     pub router: CallRouter,
-    pub gateways: Gateways,
+    pub gateways: Arc<Gateways>,
     /// Feed subscriptions of this node's clients.
     pub subscriptions: FeedSubscribers,
     /// HTTP settings, set before the first client is accepted.

@@ -2,22 +2,22 @@
 //! subscribers.
 
 use std::collections::{HashMap, HashSet, VecDeque};
-use std::convert::Infallible;
 use std::pin::pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
-use shardloom_objects::subscription::FeedCache;
-use shardloom_protocol::live::{EventId, FeedNotification, ObjectName, SocketId};
+use shardloom_objects::subscription::{FeedCache, ReadOutcome, Subscriber};
+use shardloom_protocol::live::{EventId, FeedBacklog, FeedEvent, FeedNotification, ObjectName, SocketId};
 use shardloom_sharding::ids::ShardId;
+use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_threads::stay_in_pool;
-use tokio::sync::oneshot::error::TryRecvError;
-use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, oneshot, watch};
+use tokio::sync::{Notify, Semaphore, SemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 
 use super::subscriber_limits::SubscriberLimiter;
+use super::wait_list::{FeedWaiter, WaitList, WakeGroupGuard};
 
 /// Number of subscribers woken together. Calls get to run between two groups.
 const WAKE_GROUP_SIZE: usize = 48;
@@ -67,8 +67,8 @@ pub struct FeedSubscribers {
 pub struct Feed {
     /// The object that publishes the feed.
     pub object: ObjectName,
-    /// Wakers of the waiting subscribers, in the order in which they started waiting.
-    waiting: Mutex<VecDeque<oneshot::Sender<WakeGroupGuard>>>,
+    /// Locked after `chain`.
+    waiting: Mutex<WaitList>,
     /// Permits for rerunning the queries of this feed's subscribers.
     requery_permits: Semaphore,
     /// Permits for executing the messages of this feed's WebSockets.
@@ -77,48 +77,8 @@ pub struct Feed {
     shard: Mutex<Option<ShardId>>,
     /// Whether the feed is in [`FeedSubscribers::poll_queue`], or a poll of its owner is in flight.
     is_poll_pending: AtomicBool,
-    /// Number of subscribers that still have to be woken.
-    pending_wakes: AtomicUsize,
     /// Whether the feed has ever had [`CROWDED_SUBSCRIBERS_MIN`] waiting subscribers.
     is_crowded: AtomicBool,
-}
-
-/// Held by each subscriber of a wake group until it runs. Subscribers may be on other threads than the waking
-/// task.
-type WakeGroupGuard = mpsc::Sender<Infallible>;
-
-/// A subscriber's entry in a feed's wait queue.
-#[derive(Debug, Default)]
-pub struct FeedWaiter(Option<oneshot::Receiver<WakeGroupGuard>>);
-
-impl FeedWaiter {
-    /// Registers the waiter, so that it is woken by any later change to the feed. If the feed is crowded, the
-    /// current task moves to the pool.
-    pub fn register(&mut self, feed: &Feed) {
-        if !self.0.as_mut().is_some_and(|receiver| matches!(receiver.try_recv(), Err(TryRecvError::Empty))) {
-            let (sender, receiver) = oneshot::channel();
-            let mut waiting = locked(&feed.waiting);
-            waiting.push_back(sender);
-            if waiting.len() == CROWDED_SUBSCRIBERS_MIN {
-                feed.is_crowded.store(true, Ordering::Relaxed);
-            }
-            self.0 = Some(receiver);
-        }
-        if feed.is_crowded.load(Ordering::Relaxed) {
-            stay_in_pool();
-        }
-    }
-
-    /// Waits until the waiter is woken.
-    ///
-    /// # Cancel safety
-    /// The waiter stays registered.
-    pub async fn wait(&mut self) {
-        if let Some(receiver) = &mut self.0 {
-            drop(receiver.await);
-            self.0 = None;
-        }
-    }
 }
 
 /// A queue of feeds for a task to process. Each feed appears at most once.
@@ -148,7 +108,38 @@ impl Feed {
     /// Drops old entries of the chain, and the waiters of disconnected subscribers.
     pub fn prune(&self) {
         self.chain().evict_old();
-        locked(&self.waiting).retain(|waiter| !waiter.is_closed());
+        locked(&self.waiting).prune();
+    }
+
+    /// Stops waiting, and moves the subscriber past the entries that have not concerned it. If the feed is
+    /// crowded, the current task moves to the pool.
+    pub fn resume(&self, waiter: &mut FeedWaiter, subscriber: &mut Subscriber) {
+        if let Some(position) = locked(&self.waiting).resume(waiter) {
+            subscriber.skip_to(position);
+        }
+        if self.is_crowded.load(Ordering::Relaxed) {
+            stay_in_pool();
+        }
+    }
+
+    /// Reads a subscriber's next entries. If that leaves none, the waiter is woken by any change since
+    /// [`Feed::resume`] that may concern the subscriber.
+    pub fn read(
+        &self,
+        waiter: &mut FeedWaiter,
+        subscriber: &mut Subscriber,
+        emit: impl FnMut(Option<EventId>, &FeedEvent),
+    ) -> ReadOutcome {
+        let mut chain = self.chain();
+        let outcome = subscriber.read(AllRules, &mut chain, emit);
+        if outcome == ReadOutcome::Wait {
+            let mut waiting = locked(&self.waiting);
+            waiting.register(waiter, subscriber.idle_position(&chain));
+            if waiting.count() == CROWDED_SUBSCRIBERS_MIN {
+                self.is_crowded.store(true, Ordering::Relaxed);
+            }
+        }
+        outcome
     }
 
     /// Waits until a WebSocket may execute a message of `bytes`. Its subscriber, whose position is `cursor`,
@@ -157,14 +148,16 @@ impl Feed {
     pub async fn admit_message(
         &self,
         bytes: usize,
+        socket: SocketId,
         cursor: &mut watch::Receiver<EventId>,
     ) -> Option<SemaphorePermit<'_>> {
         let permits = ((1 + bytes / MESSAGE_UNIT_BYTES) as u32).min(OBJECT_MESSAGES_MAX);
         loop {
             let permit = self.message_permits.acquire_many(permits).await.ok();
             let position = *cursor.borrow_and_update();
+            let is_parked = locked(&self.waiting).is_parked(socket);
             // Once the subscription has ended, the remaining messages run regardless.
-            if !self.chain().is_far_behind(position) || cursor.has_changed().is_err() {
+            if is_parked || !self.chain().is_far_behind(position) || cursor.has_changed().is_err() {
                 return permit;
             }
             drop(permit);
@@ -204,7 +197,7 @@ impl FeedSubscribers {
         if let Some(feed) = feeds.get(&object).and_then(Weak::upgrade) {
             return feed;
         }
-        let (waiters, chain, shard, is_poll_pending, pending_wakes, is_crowded) = Default::default();
+        let (waiters, chain, shard, is_poll_pending, is_crowded) = Default::default();
         let requery_permits = Semaphore::new(OBJECT_REQUERIES_MAX);
         let feed = Arc::new(Feed {
             object: object.clone(),
@@ -214,7 +207,6 @@ impl FeedSubscribers {
             chain,
             shard,
             is_poll_pending,
-            pending_wakes,
             is_crowded,
         });
         feeds.insert(object, Arc::downgrade(&feed));
@@ -231,8 +223,17 @@ impl FeedSubscribers {
     /// Handles a notification from an object's owner.
     pub fn handle_notification(&self, object: &ObjectName, notification: FeedNotification) {
         let Some(feed) = locked(&self.feeds).get(object).and_then(Weak::upgrade) else { return };
-        feed.chain().handle_notification(notification);
-        self.wake(&feed);
+        let mut chain = feed.chain();
+        self.schedule(&feed, |waiting| waiting.release_for(&notification));
+        chain.handle_notification(notification);
+    }
+
+    /// Handles the owner's reply to a poll for the entries after `cursor`.
+    pub fn handle_poll_reply(&self, feed: &Arc<Feed>, cursor: EventId, backlog: FeedBacklog) {
+        let mut chain = feed.chain();
+        if chain.handle_poll_reply(cursor, backlog) {
+            self.wake(feed);
+        }
     }
 
     /// Schedules a poll of the feed's owner, if the chain is missing anything.
@@ -272,8 +273,14 @@ impl FeedSubscribers {
 
     /// Schedules all waiting subscribers of a feed to be woken.
     pub fn wake(&self, feed: &Arc<Feed>) {
-        let waiters = locked(&feed.waiting);
-        if !waiters.is_empty() && feed.pending_wakes.swap(waiters.len(), Ordering::SeqCst) == 0 {
+        self.schedule(feed, WaitList::release_all);
+    }
+
+    fn schedule(&self, feed: &Arc<Feed>, release: impl FnOnce(&mut WaitList)) {
+        let mut waiting = locked(&feed.waiting);
+        let was_queued = waiting.has_due();
+        release(&mut waiting);
+        if !was_queued && waiting.has_due() {
             self.wake_queue_for(feed).push(feed);
         }
     }
@@ -329,16 +336,9 @@ impl FeedSubscribers {
         while woken < WAKE_GROUP_SIZE
             && let Some(feed) = queue.pop()
         {
-            // Lock first, because the count changes together with the queue.
-            let (mut waiters, capacity) = (locked(&feed.waiting), WAKE_GROUP_SIZE - woken);
-            let decrement = |pending_wakes: usize| Some(pending_wakes.saturating_sub(capacity));
-            let pending_wakes =
-                feed.pending_wakes.fetch_update(Ordering::SeqCst, Ordering::SeqCst, decrement).unwrap_or(0);
-            for waiter in std::iter::from_fn(|| waiters.pop_front()).take(pending_wakes.min(capacity)) {
-                drop(waiter.send(group.clone()));
-                woken += 1;
-            }
-            if pending_wakes > capacity {
+            let mut waiting = locked(&feed.waiting);
+            woken += waiting.wake_due(WAKE_GROUP_SIZE - woken, &group);
+            if waiting.has_due() {
                 self.wake_queue_for(&feed).push(&feed);
             }
         }

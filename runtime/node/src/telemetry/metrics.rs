@@ -29,6 +29,11 @@ struct WaitLabels {
     waits_for: &'static str,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+struct LimitLabels {
+    limit: &'static str,
+}
+
 /// All of the node's metrics. Each is cheap to clone and can be updated from any thread.
 #[derive(Debug)]
 pub struct Metrics {
@@ -39,6 +44,11 @@ pub struct Metrics {
     pub spans_dropped: Counter,
     /// Calls that this node has accepted but not yet answered.
     pub calls_in_flight: Gauge,
+    /// Their bodies and unread replies.
+    pub bytes_in_flight: Gauge,
+    calls_refused: Family<LimitLabels, Counter>,
+    /// The memory that counts against `limits.guests_memory_bytes_max`.
+    pub guest_memory_bytes: Gauge,
     /// Calls that are waiting on this node for their shard to be served.
     pub calls_waiting: Gauge,
     /// Calls that had to wait on this node for their shard.
@@ -182,6 +192,13 @@ impl MoveMetrics {
 }
 
 impl Metrics {
+    /// Counts a problem if a limit of this node has caused it.
+    pub fn count_refusal(&self, problem: &crate::problem::Problem) {
+        if let Some(limit) = problem.limit {
+            self.calls_refused.get_or_create(&LimitLabels { limit }).inc();
+        }
+    }
+
     /// Creates and registers all metrics.
     pub fn new() -> Metrics {
         let mut registry = Registry::with_prefix("shardloom");
@@ -189,6 +206,9 @@ impl Metrics {
             workloads: WorkloadMetrics::new(&mut registry),
             spans_dropped: Counter::default(),
             calls_in_flight: Gauge::default(),
+            bytes_in_flight: Gauge::default(),
+            calls_refused: Family::default(),
+            guest_memory_bytes: Gauge::default(),
             calls_waiting: Gauge::default(),
             calls_waited: Counter::default(),
             calls_forwarded: Counter::default(),
@@ -219,6 +239,21 @@ impl Metrics {
             "calls_in_flight",
             "Calls accepted but not yet answered",
             metrics.calls_in_flight.clone(),
+        );
+        registry.register(
+            "calls_in_flight_bytes",
+            "Bodies and unread replies of the calls in flight",
+            metrics.bytes_in_flight.clone(),
+        );
+        registry.register(
+            "calls_refused",
+            "Calls refused by a limit of this node",
+            metrics.calls_refused.clone(),
+        );
+        registry.register(
+            "guests_memory_bytes",
+            "Counted memory of all instances",
+            metrics.guest_memory_bytes.clone(),
         );
         registry.register(
             "calls_waiting",

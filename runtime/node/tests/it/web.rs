@@ -255,11 +255,12 @@ async fn deploy_validates_http_options() {
     let http = json!({ "key_from": "path:1" });
     let detail = deploy_error("web-faulty", json!({ "http": http, "grants": ["http:*"] })).await;
     assert!(detail.contains("is not a valid grant"), "{detail}");
-    let detail = deploy_error("web-kv", json!({ "http": http, "grants": ["http:a.example"] })).await;
-    assert!(detail.contains("remove its HTTP grants"), "{detail}");
     let detail = deploy_error("counter", json!({ "http": http })).await;
     assert!(detail.contains("is a shard-handler"), "{detail}");
     assert_eq!(client.admin("GET", "/v1/workloads", b"").await.json(), json!([]));
+
+    let unused = try_deploy(&client, "web-kv", json!({ "http": http, "grants": ["http:a.example"] })).await;
+    assert!(unused.status == 200 && unused.text().contains("remove its HTTP grants"), "{}", unused.text());
 
     // Toolchains import outgoing HTTP even if the program never uses it.
     let deploy_reply = try_deploy(&client, "web-faulty", json!({ "http": http })).await;

@@ -1,13 +1,14 @@
 //! Computes the rows and notifications for a change to a feed.
 
 use bytes::Bytes;
-use shardloom_protocol::live::{EventId, FeedEntry, FeedNotification, FrameRecipients, PublishedEntries};
+use shardloom_protocol::live::{EventId, FeedNotification, PublishedEntries};
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use super::layout::{FeedHead, StoredCall, decode_entries, head_row};
 use super::retention::{
     IdleCheck, RETAINED_BYTES_MAX, RETENTION_MS, SubscriberPresence, TRIM_BYTES, cleanup_timer,
 };
+use super::shared_frames;
 use crate::messages::encode;
 use crate::state::{StateError, StateView, Write};
 use crate::transaction::stage_entries;
@@ -31,16 +32,7 @@ impl FeedChange {
     /// Gives each recipient of a shared frame its own entry, for clusters at level 11.
     pub fn without_shared_frames(mut self) -> Result<FeedChange, StateError> {
         if let FeedChange::Publish(encoded) | FeedChange::PublishAndRemove(encoded) = &mut self {
-            let mut entries = Vec::new();
-            for entry in decode_entries(encoded)? {
-                match entry {
-                    FeedEntry::Frame(FrameRecipients::Several(sockets), frame) => {
-                        let copy_for = |socket| FeedEntry::Frame(FrameRecipients::One(socket), frame.clone());
-                        entries.extend(sockets.into_iter().map(copy_for));
-                    }
-                    entry => entries.push(entry),
-                }
-            }
+            let entries = shared_frames::separate(decode_entries(encoded)?);
             *encoded = stage_entries(&entries).value.unwrap_or_default();
         }
         Ok(self)

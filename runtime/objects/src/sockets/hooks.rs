@@ -83,9 +83,14 @@ impl Transaction {
         self.write_socket(key, id, &SocketRow { node, method, hooks })
     }
 
-    /// Sends a frame to one socket.
+    /// Sends a frame to one socket, or closes the socket if the frame does not fit.
     pub fn send_frame(&mut self, key: &str, id: &str, frame: FeedEvent) -> Result<(), Rejection> {
-        self.publish(key, FeedEntry::Frame(FrameRecipients::One(parse_id(id)?), frame))
+        let socket = parse_id(id)?;
+        let result = self.publish(key, FeedEntry::Frame(FrameRecipients::One(socket), frame));
+        if let Err(Rejection::TooLarge(_)) = result {
+            self.close_after_missed_frame(socket);
+        }
+        result
     }
 
     /// Sends a frame to all sockets except the given ones.

@@ -5,12 +5,16 @@
 
 pub mod files;
 mod instance;
+mod object_shares;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use parking_lot::Mutex;
-use shardloom_host::{InstanceContext, InstanceInfo, Recipients, SharedLog, is_stateless_memory_low};
+use shardloom_host::{
+    INSTANCE_BYTES_MIN, IdleInstances, InstanceContext, InstanceInfo, Recipients, SharedLog,
+};
 use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
@@ -18,9 +22,13 @@ use tokio_util::task::TaskTracker;
 
 use self::files::FileTable;
 pub use self::instance::GatewayInstance;
-use super::in_flight::InFlightLimiter;
+pub use self::object_shares::ObjectShare;
+use self::object_shares::ObjectShares;
+use super::in_flight::{InFlightLimiter, InFlightShare};
+use super::overload::OVERLOAD_LINGER;
 use super::records::loads::LoadCounter;
 use super::router::CallRouter;
+use super::shares::is_within_share;
 use super::task::instances::IDLE_TIMEOUT;
 use crate::cluster::ClusterClient;
 use crate::config::limits::Limits;
@@ -40,7 +48,11 @@ pub struct Gateways {
     /// One permit for each instance that may wait for its client.
     slow_clients: Arc<Semaphore>,
     requests_max: usize,
-    pub in_flight: Arc<InFlightLimiter>,
+    /// The number of requests of all gateways that their instances and their memory allow.
+    capacity: usize,
+    /// The number of requests of all gateways.
+    running: Arc<AtomicUsize>,
+    pub in_flight: InFlightLimiter,
     /// The running requests. They outlive a client that disconnects.
     pub tasks: TaskTracker,
     /// The load of the handlers, which belongs to no shard.
@@ -52,10 +64,50 @@ pub struct Gateway {
     workload: Arc<Workload>,
     /// Shared by all revisions.
     requests: Arc<Semaphore>,
+    objects: Arc<ObjectShares>,
+    /// When a request was last refused for lack of capacity.
+    refused_at: Mutex<Option<Instant>>,
+    pub in_flight: Arc<InFlightShare>,
     files: OnceCell<FileTable>,
     context: OnceCell<InstanceContext>,
     /// Ordered by last use, with the most recent at the end.
     idle: Mutex<VecDeque<(Instant, GatewayInstance)>>,
+}
+
+/// Counts a request against the limits until it is dropped.
+pub struct RequestPermit {
+    _own: OwnedSemaphorePermit,
+    running: Arc<AtomicUsize>,
+}
+
+impl Drop for RequestPermit {
+    fn drop(&mut self) {
+        self.running.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl IdleInstances for Gateways {
+    fn are_stateless(&self) -> bool {
+        true
+    }
+
+    fn list(&self, times: &mut Vec<std::time::Instant>) {
+        for gateway in self.all() {
+            times.extend(gateway.idle.lock().iter().map(|(since, _)| since.into_std()));
+        }
+    }
+
+    fn drop_until(&self, time: std::time::Instant) {
+        for gateway in self.all() {
+            let count =
+                gateway.drop_oldest(|idle| idle.partition_point(|(since, _)| since.into_std() <= time));
+            self.metrics.instances_evicted.inc_by(count as u64);
+        }
+    }
+
+    fn release_others(&self) -> bool {
+        false
+    }
 }
 
 impl Gateways {
@@ -64,38 +116,49 @@ impl Gateways {
         guests: Arc<GuestRuntime>,
         metrics: Arc<Metrics>,
         limits: &Limits,
-    ) -> Gateways {
+    ) -> Arc<Gateways> {
         let instances_max = (limits.instances_max as usize).min(shardloom_host::instances_max());
         let (instances_max, requests_max) = (instances_max.div_ceil(2), limits.gateway_requests_max as usize);
-        Gateways {
+        // An instance grows by about a quarter in its first requests.
+        let fitting_count =
+            limits.guests_memory_bytes_max / 2 / (INSTANCE_BYTES_MIN + INSTANCE_BYTES_MIN / 4);
+        let capacity = instances_max.min(fitting_count as usize).max(1);
+        let gateways = Arc::new(Gateways {
+            capacity,
+            running: Arc::default(),
             by_name: Mutex::default(),
             instances: Arc::new(Semaphore::new(instances_max)),
-            slow_clients: Arc::new(Semaphore::new(instances_max.min(requests_max).div_ceil(2))),
+            slow_clients: Arc::new(Semaphore::new(capacity.min(requests_max).div_ceil(2))),
             requests_max,
             in_flight: InFlightLimiter::new(
                 limits.calls_in_flight_max.div_ceil(2),
                 (limits.calls_in_flight_bytes_max / 2).max(limits.body_bytes_max),
-                metrics.calls_in_flight.clone(),
+                [metrics.calls_in_flight.clone(), metrics.bytes_in_flight.clone()],
             ),
             tasks: TaskTracker::new(),
             load: LoadCounter::default(),
             cluster,
             guests,
             metrics,
-        }
+        });
+        shardloom_host::register_idle_instances(&gateways);
+        gateways
     }
 
     /// Returns the state for this revision of a gateway.
     pub fn get(&self, workload: &Arc<Workload>) -> Arc<Gateway> {
         let mut by_name = self.by_name.lock();
-        let requests = match by_name.get(&workload.name) {
+        let (requests, objects) = match by_name.get(&workload.name) {
             Some(gateway) if gateway.revision() == workload.revision() => return Arc::clone(gateway),
-            Some(gateway) => Arc::clone(&gateway.requests),
-            None => Arc::new(Semaphore::new(self.requests_max)),
+            Some(gateway) => (Arc::clone(&gateway.requests), Arc::clone(&gateway.objects)),
+            None => (Arc::new(Semaphore::new(self.requests_max)), Arc::default()),
         };
         let gateway = Arc::new(Gateway {
             workload: Arc::clone(workload),
             requests,
+            objects,
+            refused_at: Mutex::default(),
+            in_flight: self.in_flight.share_of(&workload.name),
             files: OnceCell::new(),
             context: OnceCell::new(),
             idle: Mutex::default(),
@@ -104,6 +167,50 @@ impl Gateways {
         // Unlock first, because dropping instances is slow.
         drop(by_name);
         gateway
+    }
+
+    /// Admits a request, unless the gateway has its share of the capacity or `limits.gateway_requests_max`.
+    pub fn admit(&self, gateway: &Gateway) -> Result<RequestPermit, Problem> {
+        let (held, running) = (self.request_count(gateway), self.running.load(Ordering::Relaxed));
+        let name = &gateway.workload.name;
+        let problem = match Arc::clone(&gateway.requests).try_acquire_owned() {
+            Ok(own) if is_within_share(held as u64, running as u64, self.capacity as u64) => {
+                self.running.fetch_add(1, Ordering::Relaxed);
+                return Ok(RequestPermit { _own: own, running: Arc::clone(&self.running) });
+            }
+            Ok(_) => Problem::at_limit(
+                "instances_max",
+                format!("{name} has its share of the instances that fit into this node's memory"),
+            ),
+            Err(_) => Problem::at_limit(
+                "gateway_requests_max",
+                format!("{name} has too many requests on this node"),
+            ),
+        };
+        *gateway.refused_at.lock() = Some(Instant::now());
+        Err(problem)
+    }
+
+    /// Admits a request's call to an object, unless the object has its share of the gateway's requests.
+    /// `request` identifies the request. Returns `None` if the gateway has too few requests for that to matter.
+    pub fn admit_call(
+        &self,
+        gateway: &Gateway,
+        request: usize,
+        object: (&str, &str),
+    ) -> Result<Option<ObjectShare>, Problem> {
+        let node_free = self.capacity.saturating_sub(self.running.load(Ordering::Relaxed));
+        let free = gateway.requests.available_permits().min(node_free);
+        if self.request_count(gateway) <= free / 8 {
+            return Ok(None);
+        }
+        let cause = "too many of the gateway's requests wait for this object";
+        let share = gateway.objects.admit(object, request, free);
+        share.map(Some).ok_or_else(|| Problem::at_limit("gateway_requests_max", cause))
+    }
+
+    fn request_count(&self, gateway: &Gateway) -> usize {
+        self.requests_max - gateway.requests.available_permits()
     }
 
     /// Lets an instance wait while its client sends or reads a body. Half of the possible requests may do so.
@@ -130,15 +237,12 @@ impl Gateways {
             self.guests.handler(&spec.component).await.map_err(|error| gateway.unavailable(&error))?;
         let context =
             gateway.context.get_or_try_init(|| Box::pin(self.context(&gateway.workload, router))).await?;
-        if self.instances.available_permits() == 0 || is_stateless_memory_low() {
+        if self.instances.available_permits() == 0 {
             self.evict_idle();
         }
-        let permit = Arc::clone(&self.instances).try_acquire_owned().map_err(|_| {
-            Problem::new(
-                Code::Overloaded,
-                "gateways use half of this node's instances (`limits.instances_max`)",
-            )
-        })?;
+        let permit = Arc::clone(&self.instances).try_acquire_owned();
+        let permit = permit
+            .map_err(|_| Problem::at_limit("instances_max", "gateways use half of this node's instances"))?;
         let limits = guests::limits(&spec.limits);
         Box::pin(GatewayInstance::new(&handler, &limits, context.clone(), permit, &self.metrics)).await
     }
@@ -176,9 +280,6 @@ impl Gateways {
         for gateway in gateways {
             gateway.drop_oldest(|idle| idle.partition_point(|(since, _)| since.elapsed() >= IDLE_TIMEOUT));
         }
-        if is_stateless_memory_low() {
-            self.evict_idle();
-        }
     }
 
     /// Drops half of each gateway's idle instances.
@@ -195,14 +296,9 @@ impl Gateways {
 }
 
 impl Gateway {
-    /// Counts a request against `limits.gateway_requests_max`.
-    pub fn admit(&self) -> Result<OwnedSemaphorePermit, Problem> {
-        Arc::clone(&self.requests).try_acquire_owned().map_err(|_| {
-            let name = &self.workload.name;
-            let message =
-                format!("{name} has too many requests on this node (`limits.gateway_requests_max`)");
-            Problem::new(Code::Overloaded, message)
-        })
+    /// Returns whether the gateway has just had to refuse requests.
+    pub fn is_overloaded(&self) -> bool {
+        self.refused_at.lock().is_some_and(|time| time.elapsed() < OVERLOAD_LINGER)
     }
 
     /// Retains an instance for the next request, if it is reusable.

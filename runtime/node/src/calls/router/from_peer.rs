@@ -36,9 +36,9 @@ impl CallRouter {
         // The sender takes any reply as proof that earlier attempts cannot start.
         self.start_guard.fence(&call);
         // The calls that fill the node may be waiting for a handler's query (rule 39).
-        let in_flight =
-            (!kind.is_internal_query()).then(|| self.in_flight.reserve(call.request.body.len() as u64));
-        let in_flight = match in_flight.transpose() {
+        let reserve = || self.in_flight.share_of(&call.workload).reserve(call.request.body.len() as u64);
+        let in_flight = (!kind.is_internal_query()).then(reserve).transpose();
+        let in_flight = match in_flight.inspect_err(|problem| self.metrics.count_refusal(problem)) {
             Ok(in_flight) => in_flight.map(Arc::new),
             Err(problem) => return to_wire(Err(problem)),
         };
@@ -103,6 +103,9 @@ impl CallRouter {
             dispatch(self.slots(&view), call.shard, permit, &workload, &call_request, attempt, limit).await;
         match step {
             RouteStep::Done(mut result) => {
+                if let Err(problem) = &result {
+                    self.metrics.count_refusal(problem);
+                }
                 if view.format_level < REJECTION_REASONS
                     && let Ok(CallResponse { result: Err(failure), .. }) = &mut result
                 {

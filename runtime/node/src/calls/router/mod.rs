@@ -15,6 +15,7 @@ mod forward;
 mod from_peer;
 mod peer_clocks;
 pub mod relays;
+mod shedding;
 mod wait;
 
 use std::hash::{BuildHasher, Hasher, RandomState};
@@ -24,6 +25,7 @@ use std::time::Duration;
 use shardloom_cluster::clock;
 use shardloom_cluster::shards::serving::CallPermit;
 use shardloom_protocol::call::Executed;
+use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::peer::ComponentRole;
 use shardloom_protocol::workload::StateScope;
@@ -59,6 +61,7 @@ use super::state_handles::StateHandle;
 use super::task::instances::InstancePool;
 use super::task::residents::{Residents, flush_call};
 use super::task::{QueuedCall, TaskContext, state_deleted_problem};
+use crate::access::Identity;
 use crate::admission::KeyLimiter;
 use crate::cluster::ClusterClient;
 use crate::cluster::time::ClusterTime;
@@ -90,7 +93,7 @@ pub struct CallRouter {
     // Admission.
     ids: Arc<RequestIds>,
     /// The calls in flight on this node, including those from peers.
-    pub in_flight: Arc<InFlightLimiter>,
+    pub in_flight: InFlightLimiter,
     /// Call counts for keys that have limits.
     pub limiter: Arc<KeyLimiter>,
     /// Decides whether attempts that peers have forwarded may still start.
@@ -98,7 +101,7 @@ pub struct CallRouter {
 
     // Local shards.
     /// Created on the first call, when the cluster's shard count is known.
-    slots: OnceLock<ShardSlots>,
+    slots: OnceLock<Arc<ShardSlots>>,
     tasks: TaskTracker,
 
     // Forwarding.
@@ -188,7 +191,7 @@ impl CallRouter {
             in_flight: InFlightLimiter::new(
                 limits.calls_in_flight_max,
                 limits.calls_in_flight_bytes_max,
-                metrics.calls_in_flight.clone(),
+                [metrics.calls_in_flight.clone(), metrics.bytes_in_flight.clone()],
             ),
             failed_functions: FailedFunctions::default(),
             version_counts: Arc::default(),
@@ -455,13 +458,10 @@ impl CallRouter {
             };
             let tasks_max = to_usize(self.limits.instances_max);
             let queue_max = to_usize(self.limits.shard_queue_calls_max);
-            ShardSlots::new(
-                Arc::new(context),
-                Arc::clone(&self.ids),
-                tasks_max,
-                queue_max,
-                self.tasks.clone(),
-            )
+            let (ids, tasks) = (Arc::clone(&self.ids), self.tasks.clone());
+            let slots = Arc::new(ShardSlots::new(Arc::new(context), ids, tasks_max, queue_max, tasks));
+            shardloom_host::register_idle_instances(&slots);
+            slots
         })
     }
 
@@ -473,7 +473,7 @@ impl CallRouter {
 
     /// Returns the shard slots, if they have been created.
     pub fn started_slots(&self) -> Option<&ShardSlots> {
-        self.slots.get()
+        self.slots.get().map(Arc::as_ref)
     }
 }
 
@@ -594,22 +594,35 @@ async fn dispatch(
     };
     let _cancel_guard = CancelOnDrop(&cancel_handle);
     let Ok(gate) = slots.submit(shard, &name, queued_call, task_start(call)) else {
-        let message = format!("shard {shard}: call queue is full (`limits.shard_queue_calls_max`)");
-        return RouteStep::Done(Err(Problem::new(Code::Overloaded, message).with_epoch(epoch)));
+        slots.overload.record_refusal(&workload.name, &shedding::queue_name(workload, shard, call));
+        let problem =
+            Problem::at_limit("shard_queue_calls_max", format!("shard {shard}: call queue is full"));
+        return RouteStep::Done(Err(problem.with_epoch(epoch)));
     };
     if let Some(mut gate) = gate
         && timeout_at(call.deadline, gate.release()).await.is_err()
     {
         return RouteStep::Done(Err(deadline_exceeded(Executed::Unknown).with_epoch(epoch)));
     }
-    let result = match timeout_at(start_deadline, &mut outcome).await {
+    let started = tokio::select! {
+        biased;
+        started = timeout_at(start_deadline, &mut outcome) => started,
+        // Boxed on first use, because most calls finish without waiting.
+        problem = async {
+            Box::pin(shedding::shed(&slots.overload, workload, shard, call, &cancel_handle, now)).await
+        } => return RouteStep::Done(Err(problem.with_epoch(epoch))),
+    };
+    let result = match started {
         Err(_) if cancel_handle.cancel() => {
             return RouteStep::Done(Err(not_started(slots, workload).with_epoch(epoch)));
         }
         Err(_) => timeout_at(call.deadline, outcome).await,
         result => result,
     };
-    stages::yield_if_busy().await;
+    // A gateway holds an instance while it waits.
+    if !matches!(call.identity, Identity::Client(Credentials::Gateway(_))) {
+        stages::yield_if_busy().await;
+    }
     match result {
         Ok(Ok(CallOutcome::Ran { epoch, version, given, answer })) => RouteStep::Done(Ok(CallResponse {
             location: CallLocation { node, shard, epoch, version, reply_source: given },

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
+use shardloom_host::is_cpu_saturated;
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::instances::{InstanceMemory, Reusability};
 use shardloom_sharding::protocol::messages::ShardEpoch;
@@ -21,6 +22,9 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The reciprocal of the fraction of the limit to evict at once, so that not every new instance has to search
 /// for a victim.
 pub const EVICTION_DIVISOR: usize = 16;
+
+/// The interval at which the first call that waits for a CPU checks again.
+const SATURATION_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// This node's idle instances, and the permits for running calls, by workload.
 #[derive(Debug)]
@@ -37,6 +41,8 @@ struct WorkloadPool<I> {
     query_permits: Arc<Semaphore>,
     /// Interrupts have separate permits, because they must not wait for the calls of other objects.
     interrupt_permits: Arc<Semaphore>,
+    /// The queue of the calls and queries that wait until the workload's running ones get enough CPU time.
+    cpu_queue: Arc<Semaphore>,
     /// Ordered by last use, with the most recent at the end.
     idle: VecDeque<IdleInstance<I>>,
 }
@@ -84,28 +90,33 @@ impl<I> InstancePool<I> {
     /// # Cancel safety
     /// Dropping the future loses its position in the queue.
     pub async fn acquire(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
-        self.acquire_from(workload, |pool| &pool.call_permits).await
+        self.acquire_from(workload, |pool| &pool.call_permits, true).await
     }
 
     /// Like [`Self::acquire`], for a query. It has the same cancel safety.
     pub async fn acquire_for_query(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
-        self.acquire_from(workload, |pool| &pool.query_permits).await
+        self.acquire_from(workload, |pool| &pool.query_permits, true).await
     }
 
     /// Like [`Self::acquire`], for an interrupt. It has the same cancel safety.
     pub async fn acquire_for_interrupt(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
-        self.acquire_from(workload, |pool| &pool.interrupt_permits).await
+        self.acquire_from(workload, |pool| &pool.interrupt_permits, false).await
     }
 
     async fn acquire_from(
         &self,
         workload: &str,
         select: fn(&WorkloadPool<I>) -> &Arc<Semaphore>,
+        waits_for_cpu: bool,
     ) -> Option<OwnedSemaphorePermit> {
-        let permits = {
+        let queues = |pool: &WorkloadPool<I>| {
+            let must_wait = pool.cpu_queue.available_permits() == 0 || is_cpu_saturated(workload);
+            (Arc::clone(select(pool)), (waits_for_cpu && must_wait).then(|| Arc::clone(&pool.cpu_queue)))
+        };
+        let (permits, cpu_queue) = {
             let mut workloads = self.workloads();
             match workloads.get(workload) {
-                Some(pool) => Arc::clone(select(pool)),
+                Some(pool) => queues(pool),
                 None => {
                     let [call_permits, query_permits, interrupt_permits] =
                         [(); 3].map(|()| Arc::new(Semaphore::new(self.concurrent_calls_max)));
@@ -113,13 +124,22 @@ impl<I> InstancePool<I> {
                         call_permits,
                         query_permits,
                         interrupt_permits,
+                        cpu_queue: Arc::new(Semaphore::new(1)),
                         idle: VecDeque::new(),
                     };
-                    Arc::clone(select(workloads.entry(workload.to_owned()).or_insert(pool)))
+                    queues(workloads.entry(workload.to_owned()).or_insert(pool))
                 }
             }
         };
         // The semaphores are never closed.
+        if let Some(cpu_queue) = cpu_queue {
+            let _turn = cpu_queue.acquire().await.ok()?;
+            while is_cpu_saturated(workload) {
+                tokio::time::sleep(SATURATION_POLL_INTERVAL).await;
+            }
+            // The previous call must run first, or all would pass before any of them counts.
+            tokio::task::yield_now().await;
+        }
         permits.acquire_owned().await.ok()
     }
 
@@ -162,6 +182,21 @@ impl<I> InstancePool<I> {
     /// Returns the number of idle instances.
     pub fn idle_count(&self) -> usize {
         self.workloads().values().map(|pool| pool.idle.len()).sum()
+    }
+
+    /// Adds the time at which each instance became idle.
+    pub fn list_idle(&self, times: &mut Vec<Instant>) {
+        times.extend(self.workloads().values().flat_map(|pool| &pool.idle).map(|idle| idle.idle_since));
+    }
+
+    /// Drops the instances that became idle at or before `time`. Returns the number dropped.
+    pub fn drop_until(&self, time: Instant) -> usize {
+        let mut discarded_instances = Vec::new();
+        for pool in self.workloads().values_mut() {
+            let count = pool.idle.iter().rposition(|idle| idle.idle_since <= time).map_or(0, |last| last + 1);
+            discarded_instances.extend(pool.idle.drain(..count));
+        }
+        discarded_instances.len()
     }
 
     /// Drops instances that have been idle for long, and all instances of undeployed workloads. Returns the

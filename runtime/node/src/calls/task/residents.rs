@@ -210,6 +210,18 @@ impl<I, S> Residents<I, S> {
         });
     }
 
+    /// Adds the time at which each instance without timeouts became idle.
+    pub fn list_idle(&self, times: &mut Vec<Instant>) {
+        let workloads = self.workloads.lock();
+        let residents = workloads.values().flat_map(HashMap::values);
+        times.extend(residents.filter(|it| it.timeouts.is_none()).map(|it| it.idle_since));
+    }
+
+    /// Drops the instances without timeouts that became idle at or before `time`. Returns the number dropped.
+    pub fn drop_until(&self, time: Instant) -> usize {
+        self.drop_matching(|_, resident| resident.timeouts.is_none() && resident.idle_since <= time)
+    }
+
     /// Drops the instances whose timeouts can no longer run, because their state is gone or `is_lost` selects
     /// it. Their holds would delay later changes.
     pub fn drop_lost_timeouts(&self, is_lost: impl Fn(&S) -> bool) {

@@ -43,9 +43,10 @@ use super::forwarded;
 use crate::access::{Identity, RunRequest, Trigger, check_access};
 use crate::admission::KeyPermit;
 use crate::calls::idempotency;
-use crate::calls::in_flight::{InFlightLimiter, InFlightPermit};
+use crate::calls::in_flight::{InFlightPermit, SMALL_REPLY_BYTES};
 use crate::calls::lookup::{check_not_gateway, not_deployed};
 use crate::calls::outcome::{CallResponse, failure_outcome, failure_problem};
+use crate::calls::overload::Scope;
 use crate::calls::records::current_interval;
 use crate::calls::records::version_counts::SERVER_ERROR_STATUS_MIN;
 use crate::calls::request::{CallKind, CallRequest};
@@ -69,10 +70,11 @@ pub(super) const DEFAULT_TYPE: &str = "application/octet-stream";
 /// Handles a call request.
 pub async fn call(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
     let started = Instant::now();
-    let target = match CallTarget::parse(&request, CALL_PREFIX, &server.limits) {
+    let mut target = match CallTarget::parse(&request, CALL_PREFIX, &server.limits) {
         Ok(target) => target,
         Err(problem) => return problem.into_response(),
     };
+    target.forwarded_headers.extend(request.extensions().get().copied().map(Scope::header));
     let workload = target.workload.clone();
     let view = server.router.view_for_workload(&workload).await;
     let result = execute(&server, &view, target, request).await;
@@ -241,7 +243,7 @@ pub(super) async fn execute(
     }
     let AdmittedCall { headers: mut guest_headers, identity, permit: _permit } =
         admit(server, view, version, &target, request.headers()).await?;
-    let mut reservation = server.router.in_flight.reserve(0)?;
+    let mut reservation = server.router.in_flight.share_of(&target.workload).reserve(0)?;
     idempotency::check(&guest_headers)?;
     let idle_max = Duration::from_millis(server.timings.body_idle_ms);
     let (parts, body) = request.into_parts();
@@ -479,7 +481,7 @@ pub(super) fn respond(
     default_type: Option<&'static str>,
     started: Instant,
 ) -> Response {
-    let result = result.and_then(|answer| reserve_reply_bytes(answer, &server.router.in_flight));
+    let result = result.and_then(|answer| reserve_reply_bytes(server, workload, answer));
     let view = record_metrics(server, workload, &result, started);
     match result {
         Ok(answer) => guest_response(answer, default_type, &view),
@@ -495,6 +497,9 @@ pub(super) fn record_metrics(
     started: Instant,
 ) -> Arc<View> {
     let outcome = outcome_label(result);
+    if let Err(problem) = result {
+        server.metrics.count_refusal(problem);
+    }
     if matches!(result, Err(problem) if problem.code.status() >= 500 && problem.executed == Executed::No) {
         server.router.records.traffic.record_rejection(current_interval());
     }
@@ -509,11 +514,16 @@ pub(super) fn record_metrics(
 
 /// Counts the reply body against the in-flight limit until the caller has read it.
 fn reserve_reply_bytes(
+    server: &NodeServer,
+    workload: &str,
     mut call_response: CallResponse,
-    in_flight: &Arc<InFlightLimiter>,
 ) -> Result<CallResponse, Problem> {
-    if let Ok(reply) = &mut call_response.result {
-        reply.body = in_flight.track_reply(std::mem::take(&mut reply.body))?;
+    if let Ok(reply) = &mut call_response.result
+        && reply.body.len() > SMALL_REPLY_BYTES
+    {
+        let is_gateway = server.cluster.view().workloads.get(workload).is_some_and(|it| it.spec.is_gateway());
+        let limiter = if is_gateway { &server.gateways.in_flight } else { &server.router.in_flight };
+        reply.body = limiter.share_of(workload).track_reply(std::mem::take(&mut reply.body))?;
     }
     Ok(call_response)
 }

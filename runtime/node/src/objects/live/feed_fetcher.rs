@@ -87,9 +87,7 @@ async fn fetch(server: &NodeServer, owner: Option<NodeId>, feeds: Vec<Arc<Feed>>
     for ((feed, cursor), catch_up) in requested_feeds.into_iter().zip(responses) {
         let Some(catch_up) = catch_up else { continue };
         made_progress = true;
-        if feed.chain().handle_poll_reply(cursor, catch_up) {
-            server.subscriptions.wake(feed);
-        }
+        server.subscriptions.handle_poll_reply(feed, cursor, catch_up);
     }
     if !made_progress {
         sleep(RETRY_DELAY).await;

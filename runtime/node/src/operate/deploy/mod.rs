@@ -433,12 +433,9 @@ async fn check_compatibility(
             "{name} imports `{import}` but has no HTTP grant, so its outgoing requests will be denied. Add \
              --grant http:HOST for each host that it needs to reach"
         )),
-        // A gateway's manifest may have a grant that its current code does not use.
-        (None, false) if !spec.is_gateway() => {
-            return bad_request(format!(
-                "{name} does not import an interface for outgoing HTTP: remove its HTTP grants"
-            ));
-        }
+        // A build drops the import as soon as the program no longer uses it.
+        (None, false) => notes
+            .push(format!("{name} does not import an interface for outgoing HTTP: remove its HTTP grants")),
         _ => {}
     }
     Ok(notes)

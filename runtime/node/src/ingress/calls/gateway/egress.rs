@@ -1,7 +1,9 @@
 //! The HTTP requests and the calls that a gateway sends while it serves one request.
 
+use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::Poll;
 use std::time::Duration;
 
 use axum::body::Body;
@@ -11,6 +13,7 @@ use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use futures::channel::mpsc;
 use futures::future::{BoxFuture, FutureExt, ready};
+use futures::stream::{FusedStream, FuturesUnordered};
 use http_body_util::BodyExt;
 use shardloom_host::{
     ObjectCall, ObjectCallFailure, ObjectInvoker, OutgoingBody, OutgoingError, OutgoingHttp,
@@ -23,9 +26,11 @@ use tokio::sync::oneshot;
 use super::deadline::Deadline;
 use super::inner::{self, SUBJECT, Subject};
 use super::invoke;
-use crate::calls::gateways::GatewayInstance;
+use crate::calls::gateways::{Gateway, GatewayInstance, ObjectShare};
+use crate::calls::overload::Scope;
 use crate::ingress::calls::headers::{self, TIMEOUT_MS};
 use crate::ingress::calls::live::upgrade;
+use crate::ingress::calls::{CALL_PREFIX, CallTarget};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::Workload;
@@ -41,6 +46,7 @@ type SendFuture = BoxFuture<'static, Result<OutgoingResponse, OutgoingError>>;
 pub(super) struct Egress {
     pub(super) server: Arc<NodeServer>,
     pub(super) gateway: Arc<Workload>,
+    state: Arc<Gateway>,
     pub(super) deadline: Arc<Deadline>,
     granted_hosts: Option<Arc<dyn OutgoingHttp>>,
     trace_headers: HeaderMap,
@@ -51,12 +57,29 @@ pub(super) struct Egress {
 
 /// The inner calls of one request. An object may run in the task of its call, so the calls must be polled
 /// beside the guest and not by it: wasmtime cannot nest guests, and their CPU time counts separately.
-pub(super) struct InnerCalls(mpsc::UnboundedReceiver<BoxFuture<'static, ()>>);
+pub(super) struct InnerCalls {
+    queue: mpsc::UnboundedReceiver<BoxFuture<'static, ()>>,
+    running: FuturesUnordered<BoxFuture<'static, ()>>,
+}
 
 impl InnerCalls {
-    /// Runs the calls until the queue is [closed](Egress::close) and all of them have ended.
-    pub(super) async fn run(self) {
-        self.0.for_each_concurrent(None, |call| call).await;
+    /// Runs the calls until one has ended. Returns `None` once the queue is [closed](Egress::close) and no
+    /// call is left. Cancel safe.
+    pub(super) fn next(&mut self) -> impl Future<Output = Option<()>> {
+        poll_fn(|context| {
+            while let Poll::Ready(Some(call)) = self.queue.poll_next_unpin(context) {
+                self.running.push(call);
+            }
+            match self.running.poll_next_unpin(context) {
+                Poll::Ready(None) if !self.queue.is_terminated() => Poll::Pending,
+                poll => poll,
+            }
+        })
+    }
+
+    /// Runs the calls until the queue is closed and all of them have ended. Cancel safe.
+    pub(super) async fn run(&mut self) {
+        while self.next().await.is_some() {}
     }
 }
 
@@ -65,6 +88,7 @@ impl Egress {
     pub(super) fn attach(
         server: &Arc<NodeServer>,
         gateway: &Arc<Workload>,
+        state: &Arc<Gateway>,
         instance: &GatewayInstance,
         request_headers: &[(String, String)],
         deadline: &Arc<Deadline>,
@@ -74,6 +98,7 @@ impl Egress {
         let egress = Arc::new(Egress {
             server: Arc::clone(server),
             gateway: Arc::clone(gateway),
+            state: Arc::clone(state),
             deadline: Arc::clone(deadline),
             granted_hosts: instance.granted_hosts.clone(),
             trace_headers: fields::to_http(&Vec::from_iter(trace.cloned())),
@@ -81,7 +106,7 @@ impl Egress {
             has_sent: AtomicBool::new(false),
         });
         instance.send_through(Arc::downgrade(&egress));
-        (egress, InnerCalls(queue))
+        (egress, InnerCalls { queue, running: FuturesUnordered::new() })
     }
 
     /// Returns whether the handler has sent any request, and so may have had an effect.
@@ -114,6 +139,28 @@ impl Egress {
         Ok(caller)
     }
 
+    /// Counts a call against its object's share of the gateway. Also returns the overload to report to the
+    /// object's owner.
+    fn claim_share(
+        &self,
+        workload: &str,
+        key: &str,
+    ) -> Result<(Option<ObjectShare>, Option<Scope>), Problem> {
+        let request = std::ptr::from_ref(self).addr();
+        let share = self.server.gateways.admit_call(&self.state, request, (workload, key))?;
+        let overload = share.as_ref().and_then(|share| match share.is_overloaded {
+            true => Some(Scope::Object),
+            false => self.state.is_overloaded().then_some(Scope::Workload),
+        });
+        Ok((share, overload))
+    }
+
+    /// Converts the refusal of a call that has not started.
+    fn refuse(&self, problem: Problem) -> Response {
+        self.server.metrics.count_refusal(&problem);
+        problem.into_response()
+    }
+
     /// Queues an inner call, which holds `reservation` until it starts. Dropping the result cancels the call.
     fn start<T: Send + 'static, R: Send + 'static>(
         &self,
@@ -137,15 +184,25 @@ impl Egress {
     }
 
     fn send_inner(&self, mut request: Request) -> SendFuture {
-        let call = self.admit(None, request.headers_mut()).map(|caller| {
+        let call = self.admit(None, request.headers_mut()).and_then(|caller| {
             if request.method().is_safe() {
                 // The length of a guest's body is unknown even if it is empty, and a query must have none.
                 *request.body_mut() = Body::empty();
             }
-            self.start(inner::dispatch(Arc::clone(&self.server), caller, request), ())
+            let target = CallTarget::parse_with_params(&request, CALL_PREFIX, &self.server.limits).ok();
+            let claim = target.map(|target| self.claim_share(&target.workload, &target.key));
+            let (share, overload) = claim.transpose()?.unwrap_or_default();
+            if let Some(scope) = overload {
+                request.extensions_mut().insert(scope);
+            }
+            Ok((self.start(inner::dispatch(Arc::clone(&self.server), caller, request), ()), share))
         });
+        let call = call.map_err(|problem| self.refuse(problem));
         Box::pin(async move {
-            let response = async { call?.await }.await.unwrap_or_else(Problem::into_response);
+            let response = match call {
+                Ok((call, _share)) => call.await.unwrap_or_else(Problem::into_response),
+                Err(response) => response,
+            };
             let to_guest =
                 |body: Body| body.map_err(|error| OutgoingError::Protocol(error.to_string())).boxed_unsync();
             Ok((response.map(to_guest), ready(()).boxed()))
@@ -160,14 +217,15 @@ impl Egress {
     ) -> Result<Result<Vec<u8>, Response>, Problem> {
         // Unlike the body of a request, these bytes have left the guest's memory before the call may start.
         let bytes = invoke::head_bytes(&call) + call.body.len();
-        let reservation = self.server.gateways.in_flight.reserve_bytes(bytes as u64)?;
+        let reservation = self.state.in_flight.reserve_bytes(bytes as u64)?;
         let _permit =
             slot.acquire().await.map_err(|error| Problem::new(Code::Overloaded, error.to_string()))?;
         self.has_sent.store(true, Ordering::SeqCst);
         let mut headers = invoke::parse(&call, &self.server.limits)?;
         let caller = self.admit(Some(&call.subject), &mut headers)?;
-        self.start(Box::pin(invoke::execute(Arc::clone(&self.server), caller, call, headers)), reservation)
-            .await
+        let (_share, overload) = self.claim_share(&call.workload, &call.key)?;
+        let call = invoke::execute(Arc::clone(&self.server), caller, call, headers, overload);
+        self.start(Box::pin(call), reservation).await
     }
 
     fn send_outside(&self, mut request: Request<OutgoingBody>, timeouts: OutgoingTimeouts) -> SendFuture {
@@ -209,7 +267,7 @@ impl ObjectInvoker for Egress {
             let response = match self.call_object(call, slot).await {
                 Ok(Ok(reply)) => return Ok(reply),
                 Ok(Err(response)) => response,
-                Err(problem) => problem.into_response(),
+                Err(problem) => self.refuse(problem),
             };
             Err(invoke::to_failure(response).await)
         })

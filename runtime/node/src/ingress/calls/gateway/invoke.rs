@@ -11,6 +11,7 @@ use shardloom_protocol::gateway::GatewayCaller;
 use tokio::time::Instant;
 
 use crate::calls::outcome::CallResponse;
+use crate::calls::overload::Scope;
 use crate::calls::request::CallKind;
 use crate::config::limits::Limits;
 use crate::ingress::calls::live::queries;
@@ -52,6 +53,7 @@ pub(super) async fn execute(
     caller: Arc<GatewayCaller>,
     call: ObjectCall,
     headers: HeaderMap,
+    overload: Option<Scope>,
 ) -> Result<Vec<u8>, Response> {
     let started = Instant::now();
     let ObjectCall { workload, key, method, is_query, body, .. } = call;
@@ -62,7 +64,7 @@ pub(super) async fn execute(
         key_from: None,
         http: None,
         kind: CallKind::Call,
-        forwarded_headers: Vec::new(),
+        forwarded_headers: Vec::from_iter(overload.map(Scope::header)),
         is_preflight: false,
         is_loopback: false,
         gateway: Some(caller),

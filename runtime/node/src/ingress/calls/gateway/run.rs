@@ -1,6 +1,6 @@
 //! Runs a request in a gateway's handler.
 
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,14 +11,13 @@ use futures::FutureExt;
 use shardloom_host::{CallError, GatewayRequest, Reply, Request, TimeoutKind, meter_cpu};
 use shardloom_protocol::call::{Executed, GuestRequest};
 use shardloom_threads::{run_on_call_threads, time_poll};
-use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::Instant;
 
 use super::deadline::Deadline;
 use super::egress::{Egress, InnerCalls};
 use super::reply::{Answer, ReplyChannel, failure_report};
 use super::upload::{self, RequestBody, Upload};
-use crate::calls::gateways::{Gateway, GatewayInstance};
+use crate::calls::gateways::{Gateway, GatewayInstance, RequestPermit};
 use crate::calls::in_flight::InFlightPermit;
 use crate::calls::outcome::CallResponse;
 use crate::calls::records::load_meter::Usage;
@@ -28,6 +27,10 @@ use crate::ingress::calls::{self, CallTarget, Fields, grpc};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::Workload;
+
+/// The number of inner calls that may finish in their connection's task before the handler gets a task of
+/// its own, and other connections get a turn.
+const INLINE_CALLS_MAX: usize = 4;
 
 /// A request that is ready for its handler.
 struct ReceivedRequest {
@@ -41,8 +44,8 @@ struct ReceivedRequest {
 /// A request whose handler has started.
 struct HandlerRun {
     channel: Arc<ReplyChannel>,
-    /// Counts the request against `limits.gateway_requests_max`.
-    permit: OwnedSemaphorePermit,
+    inner_calls: InnerCalls,
+    permit: RequestPermit,
     cpu: Duration,
 }
 
@@ -61,7 +64,7 @@ pub(super) async fn execute(
     body: Body,
 ) -> Result<(CallResponse, Option<Body>), Problem> {
     let timeout = calls::timeout(&server.timings, version, client_headers)?;
-    let mut reservation = server.gateways.in_flight.reserve(0)?;
+    let mut reservation = gateway.in_flight.reserve(0)?;
     let (body, length) = upload::receive(server, version, client_headers, body, &mut reservation).await?;
     headers.splice(..0, length.map(|bytes| (header::CONTENT_LENGTH.to_string(), bytes.to_string())));
     let span = server.router.records.traces.start_call(&version.name, &target.method, &mut headers);
@@ -100,7 +103,9 @@ async fn start(
     timeout: Duration,
 ) -> Result<Answer, Problem> {
     let started = Instant::now();
-    let admission = async { Ok((gateway.admit()?, server.gateways.acquire(gateway, &server.router).await?)) };
+    let admission = async {
+        Ok((server.gateways.admit(gateway)?, server.gateways.acquire(gateway, &server.router).await?))
+    };
     let admission = tokio::time::timeout_at(started + timeout, admission).await.unwrap_or_else(|_| {
         let message = format!("the deadline passed while this node was loading {}", version.name);
         Err(Problem::new(Code::DeadlineExceeded, message).executed(Executed::No))
@@ -113,14 +118,19 @@ async fn start(
     let handler_timeout = timeout.max(calls::timeout(&server.timings, version, &HeaderMap::new())?);
     let idle_max = Duration::from_millis(server.timings.body_idle_ms);
     let deadline = Arc::new(Deadline::new(started, handler_timeout, idle_max));
-    let (egress, inner_calls) = Egress::attach(server, version, &instance, &request.headers, &deadline);
+    let (egress, inner_calls) =
+        Egress::attach(server, version, gateway, &instance, &request.headers, &deadline);
     let (channel, answer) = ReplyChannel::new(egress, summary, instance.handler.error_tail(), reservation);
     let mut guest = Box::pin(run_guest(Arc::clone(gateway), instance, request, upload, Arc::clone(&channel)));
-    let mut run = HandlerRun { channel, permit, cpu: Duration::ZERO };
-    // A handler that waits for nothing needs no task and no timer.
-    match time_poll(|| meter_cpu(guest.as_mut(), |used| run.cpu += used).now_or_never()) {
-        Some(result) => run.end(result),
-        None => drop(server.gateways.tasks.spawn(run_on_call_threads(run.supervise(guest, inner_calls)))),
+    let mut run = HandlerRun { channel, inner_calls, permit, cpu: Duration::ZERO };
+    match time_poll(|| run.poll_inline(guest.as_mut())) {
+        Some(result) => {
+            let mut inner_calls = run.end(result);
+            if inner_calls.run().now_or_never().is_none() {
+                server.gateways.tasks.spawn(run_on_call_threads(async move { inner_calls.run().await }));
+            }
+        }
+        None => drop(server.gateways.tasks.spawn(run_on_call_threads(run.supervise(guest)))),
     }
     tokio::select! {
         biased;
@@ -156,32 +166,42 @@ async fn run_guest(
 }
 
 impl HandlerRun {
-    /// Runs the guest until it ends or its deadline passes, and its inner calls beside it.
-    async fn supervise(
-        mut self,
-        mut guest: Pin<Box<impl Future<Output = Result<Reply, CallError>>>>,
-        inner_calls: InnerCalls,
-    ) {
-        let egress = Arc::clone(&self.channel.egress);
-        let mut inner_calls = pin!(inner_calls.run());
-        let result = tokio::select! {
-            biased;
-            result = meter_cpu(guest.as_mut(), |used| self.cpu += used) => result,
-            () = egress.deadline.expired(Duration::ZERO) => Err(CallError::Timeout(TimeoutKind::Deadline)),
-            () = &mut inner_calls => unreachable!("the queue is open"),
-        };
-        drop(guest);
-        self.end(result);
-        // A guest can return without awaiting or cancelling a call.
-        egress.close();
-        inner_calls.await;
+    /// Runs the guest as far as it gets without waiting. A handler that only reads from this node's objects
+    /// then needs no task and no timer, and frees its instance while that is still in the CPU's cache.
+    fn poll_inline(
+        &mut self,
+        mut guest: Pin<&mut impl Future<Output = Result<Reply, CallError>>>,
+    ) -> Option<Result<Reply, CallError>> {
+        for _ in 0..INLINE_CALLS_MAX {
+            if let Some(result) = meter_cpu(guest.as_mut(), |used| self.cpu += used).now_or_never() {
+                return Some(result);
+            }
+            self.inner_calls.next().now_or_never()?;
+        }
+        None
     }
 
-    fn end(self, result: Result<Reply, CallError>) {
+    /// Runs the guest until it ends or its deadline passes, and its inner calls beside it.
+    async fn supervise(mut self, mut guest: Pin<Box<impl Future<Output = Result<Reply, CallError>>>>) {
+        let deadline = &self.channel.egress.deadline;
+        let result = tokio::select! {
+            biased;
+            () = self.inner_calls.run() => unreachable!("the queue is open"),
+            result = meter_cpu(guest.as_mut(), |used| self.cpu += used) => result,
+            () = deadline.expired(Duration::ZERO) => Err(CallError::Timeout(TimeoutKind::Deadline)),
+        };
+        drop(guest);
+        self.end(result).run().await;
+    }
+
+    /// Returns the calls that are left, because a guest can return without awaiting or cancelling them.
+    fn end(self, result: Result<Reply, CallError>) -> InnerCalls {
         let Egress { server, gateway, .. } = &*self.channel.egress;
         server.gateways.load.record(&gateway.name, None, Usage::call(false, self.cpu));
         // The client's next request must find the permit free.
         drop(self.permit);
         self.channel.end(result);
+        self.channel.egress.close();
+        self.inner_calls
     }
 }

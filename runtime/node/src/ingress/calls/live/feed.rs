@@ -16,7 +16,7 @@ use tokio::time::Instant;
 
 use super::event_encoder::EventEncoder;
 use super::subscription::{ClientCursor, StoredRequest, Subscription, SubscriptionUpdate, is_transient};
-use crate::calls::in_flight::InFlightLimiter;
+use crate::calls::in_flight::InFlightShare;
 use crate::calls::outcome::CallResponse;
 use crate::ingress::calls::respond;
 use crate::ingress::connection::takeover::SubscriberResponse;
@@ -79,7 +79,7 @@ pub(crate) async fn open(stored_request: StoredRequest, headers: &HeaderMap, sta
             return respond(Err(Problem::new(Code::BadRequest, message)));
         }
     };
-    let in_flight = Arc::clone(&server.router.in_flight);
+    let in_flight = server.router.in_flight.share_of(&subscription.request.target.workload);
     let mut prefix = format!("retry: {}\n", rand::random_range(RECONNECT_MS));
     let encoders = stream::iter([first])
         .chain(subscription.into_updates())
@@ -94,7 +94,7 @@ pub(crate) async fn open(stored_request: StoredRequest, headers: &HeaderMap, sta
 fn encode_update(
     update: SubscriptionUpdate,
     mut text: String,
-    in_flight: &Arc<InFlightLimiter>,
+    in_flight: &Arc<InFlightShare>,
 ) -> Option<EventEncoder> {
     let events = match update {
         SubscriptionUpdate::Events(events) => events,

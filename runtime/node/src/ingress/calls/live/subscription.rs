@@ -21,7 +21,6 @@ use shardloom_protocol::call::Executed;
 use shardloom_protocol::live::{
     CURSOR_HEADER, CloseFrame, EventId, FEED_HEADER, FeedEvent, ObjectName, QuerySource, SocketHook, SocketId,
 };
-use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tokio_util::sync::WaitForCancellationFutureOwned;
@@ -33,7 +32,8 @@ use crate::ingress::calls::{CallTarget, execute};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::subscriber_limits::{MessageBudget, SubscriberPermit};
-use crate::server::subscriptions::{Feed, FeedWaiter};
+use crate::server::subscriptions::Feed;
+use crate::server::wait_list::FeedWaiter;
 use crate::view::SubscriptionBasis;
 
 /// Maximum time for which a reply authorizes a subscription. Catches subscribers that missed a recheck.
@@ -291,12 +291,12 @@ impl Subscription {
             query_response = run_query(&stored_request, &feed, None, QueryInitiator::Node).await?;
         }
         let AcceptedQuery { answer, subscriber, has_hooks, authorization } = query_response;
-        let (next_heartbeat, alarm) = (Instant::now() + HEARTBEAT_INTERVAL, FeedWaiter::default());
+        let next_heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
         Ok((
             Subscription {
                 request: Arc::new(stored_request),
                 feed,
-                alarm,
+                alarm: FeedWaiter::new(SocketId(rand::random())),
                 progress: watch::Sender::new(subscriber.cursor()),
                 query_timeouts: 0,
                 subscriber,
@@ -313,11 +313,12 @@ impl Subscription {
         ))
     }
 
-    /// Adds the frames of this socket to the updates, if it has hooks.
-    pub(crate) fn select_socket(&mut self, socket: SocketId) {
+    /// Returns the ID of the subscriber's socket, and adds its frames to the updates if it has hooks.
+    pub(crate) fn select_socket(&mut self) -> SocketId {
         if self.has_hooks {
-            self.subscriber.select_socket(socket);
+            self.subscriber.select_socket(self.alarm.socket);
         }
+        self.alarm.socket
     }
 
     pub(crate) fn cursor(&self) -> ClientCursor {
@@ -349,7 +350,7 @@ impl Subscription {
         }
         let (server, feed) = (Arc::clone(&self.request.server), Arc::clone(&self.feed));
         loop {
-            self.alarm.register(&feed);
+            feed.resume(&mut self.alarm, &mut self.subscriber);
             if is_unavailable(&server) {
                 return SubscriptionUpdate::End(SubscriptionEnd::Unavailable);
             }
@@ -359,7 +360,7 @@ impl Subscription {
             }
             if self.pending_stop.is_none() {
                 let (mut events, topics) = (Vec::new(), self.subscriber.topics().digest());
-                let stop = self.subscriber.read(AllRules, &mut feed.chain(), |id, event| {
+                let stop = feed.read(&mut self.alarm, &mut self.subscriber, |id, event| {
                     events.push((id.map(|position| ClientCursor { position, topics }), event.clone()))
                 });
                 let cursor = self.subscriber.cursor();
@@ -408,7 +409,7 @@ impl Subscription {
 
     fn has_status_changed(&self) -> bool {
         let now = self.request.server.cluster.view().subscription_basis(&self.feed.object.workload);
-        if bearer(&self.request.headers).is_some() || self.request.target.gateway.is_some() {
+        if self.request.target.gateway.is_some() || bearer(&self.request.headers).is_some() {
             now != self.authorization.0
         } else {
             !now.has_same_activation(&self.authorization.0)

@@ -63,7 +63,8 @@ pub(crate) async fn open(
         .ok()
         .filter(|_| !subscription.has_hooks)
         .and_then(socket::opening_message);
-    let Ok(first) = first.map(|message| message.track(&server.router.in_flight)).transpose() else {
+    let share = server.router.in_flight.share_of(&subscription.request.target.workload);
+    let Ok(first) = first.map(|message| message.track(&share)).transpose() else {
         return Problem::new(Code::Overloaded, "too many unread replies on this node").into_response();
     };
     let mut response = respond(&server, &workload, Ok(query_response), None, started);

@@ -57,7 +57,7 @@ pub(crate) async fn execute(
     }
     let AdmittedCall { headers: mut guest_headers, identity, permit } =
         calls::admit(server, view, version, &target, request.headers()).await?;
-    let reservation = server.router.in_flight.reserve(RESERVED_BYTES)?;
+    let reservation = server.router.in_flight.share_of(&version.name).reserve(RESERVED_BYTES)?;
     let declared_length = content_length(request.headers())?;
     if let Some(bytes) = declared_length.filter(|_| request.headers().contains_key(header::CONTENT_LENGTH)) {
         guest_headers.push((header::CONTENT_LENGTH.as_str().to_owned(), bytes.to_string()));
@@ -135,17 +135,21 @@ pub(crate) fn response_body(
 
 #[cfg(test)]
 mod tests {
-    use prometheus_client::metrics::gauge::Gauge;
 
     use super::*;
     use crate::calls::in_flight::InFlightLimiter;
 
     #[tokio::test]
     async fn unfinished_response_fails_and_releases_reservation() {
-        let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Gauge::default());
+        let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Default::default());
         for (last, is_complete) in [(Some(BodyPart::End), true), (None, false)] {
             let (parts, part_receiver) = mpsc::channel(CHUNKS_MAX);
-            let body = response_body(part_receiver, in_flight.reserve(RESERVED_BYTES).unwrap(), None, None);
+            let body = response_body(
+                part_receiver,
+                in_flight.share_of("w").reserve(RESERVED_BYTES).unwrap(),
+                None,
+                None,
+            );
             parts.send(BodyPart::Data(Bytes::from_static(b"some"))).await.unwrap();
             if let Some(last) = last {
                 parts.send(last).await.unwrap();
@@ -169,8 +173,8 @@ mod tests {
     async fn unfinished_grpc_stream_ends_with_a_status() {
         let request = HeaderMap::from_iter([(header::CONTENT_TYPE, "application/grpc".parse().unwrap())]);
         let (_, part_receiver) = mpsc::channel(1);
-        let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Gauge::default());
-        let reservation = in_flight.reserve(RESERVED_BYTES).unwrap();
+        let in_flight = InFlightLimiter::new(1, RESERVED_BYTES, Default::default());
+        let reservation = in_flight.share_of("w").reserve(RESERVED_BYTES).unwrap();
         let body = response_body(part_receiver, reservation, None, grpc::unfinished_trailers(&request));
         assert_eq!(body.collect().await.unwrap().trailers().unwrap()["grpc-status"], "10");
     }

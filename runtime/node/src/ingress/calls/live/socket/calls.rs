@@ -174,8 +174,8 @@ impl MessageExecutor {
             }
             Ok(reply) => {
                 self.is_watched.fetch_or(self.has_hooks || when_closed(&reply).is_some(), Ordering::Relaxed);
-                let reply =
-                    message.reply(&reply).map(|reply| reply.track(&self.request.server.router.in_flight));
+                let share = || self.request.server.router.in_flight.share_of(&self.request.target.workload);
+                let reply = message.reply(&reply).map(|reply| reply.track(&share()));
                 reply.transpose().map_err(|_| CloseReason::reload())
             }
             Err(problem) if self.has_hooks => Err(hook_failure(&problem)),
@@ -195,7 +195,7 @@ impl MessageExecutor {
         let context =
             SocketContext { socket: self.socket, node, is_watched: self.is_watched.load(Ordering::Relaxed) };
         loop {
-            let admission = self.feed.admit_message(message.data.len(), &mut cursor);
+            let admission = self.feed.admit_message(message.data.len(), self.socket, &mut cursor);
             let permit =
                 self.stop.run_until_cancelled(admission).await.filter(|_| !self.stop.is_cancelled())?;
             let kind = CallKind::Socket(Arc::new(context));

@@ -7,7 +7,7 @@ use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::live::{CloseFrame, FRAME_HEADER, FeedEvent};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
-use crate::calls::in_flight::InFlightLimiter;
+use crate::calls::in_flight::InFlightShare;
 use crate::ingress::calls::live::subscription::SubscriptionEnd;
 use crate::problem::{Code, Problem};
 
@@ -46,7 +46,7 @@ impl Message {
     }
 
     /// Counts the message against the in-flight limit until it is sent.
-    pub(crate) fn track(self, in_flight: &Arc<InFlightLimiter>) -> Result<Message, Problem> {
+    pub(crate) fn track(self, in_flight: &Arc<InFlightShare>) -> Result<Message, Problem> {
         Ok(Message { data: in_flight.track_reply(self.data)?, ..self })
     }
 }

@@ -10,6 +10,7 @@
 
 mod calls;
 mod message;
+mod outbox;
 mod own_waker;
 mod reader;
 mod writer;
@@ -26,12 +27,13 @@ use shardloom_objects::limits::WriteLimits;
 use shardloom_protocol::live::SocketId;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, oneshot};
-use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use self::calls::{CallReply, MessageExecutor, QueuedMessage};
+use self::calls::{MessageExecutor, QueuedMessage};
 pub(crate) use self::message::opening_message;
 use self::message::{CloseReason, Message};
+use self::outbox::{Outbox, Output};
 use self::own_waker::with_own_waker;
 use self::reader::{FrameReader, Incoming, ReadEnd};
 use self::writer::FrameWriter;
@@ -46,8 +48,6 @@ use crate::server::NodeServer;
 const QUEUED_BYTES_MAX: usize = 64 << 10;
 /// The size that a queued message counts for at least.
 const MESSAGE_BYTES_MIN: usize = 128;
-/// Interval between pings. Proxies close idle connections after a minute or less.
-const PING_INTERVAL: Duration = Duration::from_secs(20);
 /// Time that the node's own close frame waits for the running message. It must not delay a shutdown much.
 const CALL_GRACE: Duration = Duration::from_secs(5);
 /// Time allowed for the closing handshake, in which the client may still be sending a large message.
@@ -62,22 +62,6 @@ impl Drop for OpenSocketGuard {
     }
 }
 
-/// The inputs of the writing side, other than the subscription.
-struct Outbox {
-    replies: mpsc::Receiver<CallReply>,
-    /// The payloads of the client's pings.
-    pings: mpsc::Receiver<Bytes>,
-    read_end: oneshot::Receiver<ReadEnd>,
-    /// Discards the messages that have not started.
-    stop_calls: CancellationToken,
-}
-
-/// A reply or update that is ready to be written. Either can result from a client's message.
-enum Output {
-    Reply(Option<CallReply>),
-    Update(SubscriptionUpdate),
-}
-
 /// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and
 /// `first` is the reply to that request.
 pub(crate) async fn serve(
@@ -86,9 +70,8 @@ pub(crate) async fn serve(
     mut subscription: Subscription,
     first: Option<Message>,
 ) {
-    let (request, socket) = (Arc::clone(&subscription.request), SocketId(rand::random()));
+    let (request, socket) = (Arc::clone(&subscription.request), subscription.select_socket());
     request.server.subscriptions.sockets().insert(socket);
-    subscription.select_socket(socket);
     let open = OpenSocketGuard(Arc::clone(&request.server), socket);
     let (read_half, write_half) = tokio::io::split(io);
     // A copy, because the original shares the HTTP connection's buffer.
@@ -109,9 +92,11 @@ pub(crate) async fn serve(
             // After a close frame, the connection's write timeout ends a writer that is stuck.
             if is_disconnected { sleep(CLOSE_TIMEOUT).await } else { pending().await }
         };
-        let outbox = Outbox { replies, pings, read_end, stop_calls };
+        let outbox = Outbox::new(replies, pings, read_end);
         let reason = tokio::select! {
-            reason = write_messages(&mut writer, subscription, socket, first, outbox) => reason.ok().flatten(),
+            reason = write_messages(&mut writer, subscription, socket, first, outbox, stop_calls) => {
+                reason.ok().flatten()
+            }
             // The writer is stuck, because the client does not read.
             () = read => None,
         };
@@ -173,53 +158,27 @@ async fn write_messages(
     socket: SocketId,
     first: Option<Message>,
     mut outbox: Outbox,
+    stop_calls: CancellationToken,
 ) -> std::io::Result<Option<CloseReason>> {
     // No frame may overtake the reply to the connect hook.
     let (mut awaits_connect_reply, mut has_connected) = (subscription.has_hooks, false);
     let mut updates = pin!(subscription.into_updates());
-    let mut ping_ticks = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
-    ping_ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     writer.send(first).await?;
-    // A client takes the answer to its close frame as proof that its messages ran, so the answer waits for
-    // them.
-    let mut close_answer = None;
     let reason = loop {
-        let output = tokio::select! {
-            Some(payload) = outbox.pings.recv() => {
-                writer.pong(payload).await?;
-                continue;
-            }
-            _ = ping_ticks.tick() => {
-                writer.ping().await?;
-                continue;
-            }
-            end = &mut outbox.read_end, if close_answer.is_none() => match end {
-                Ok(close @ ReadEnd::Close(_)) => {
-                    close_answer = Some(close);
-                    continue;
+        tokio::select! {
+            biased;
+            output = outbox.next() => match output {
+                Output::Pong(payload) => writer.pong(payload).await?,
+                Output::Ping => writer.ping().await?,
+                Output::Reply(Ok(reply)) => {
+                    awaits_connect_reply = false;
+                    writer.send(reply).await?;
                 }
-                Ok(ReadEnd::Disconnected) | Err(_) => return Ok(None),
+                Output::Reply(Err(reason)) => return Ok(Some(reason)),
+                Output::End(ReadEnd::Close(reason)) => break reason,
+                Output::End(ReadEnd::Disconnected) => return Ok(None),
             },
-            reply = outbox.replies.recv() => Output::Reply(reply),
-            Some(update) = updates.next(), if !(has_connected && awaits_connect_reply) => Output::Update(update),
-        };
-        // A message's effects must not overtake the pong of an earlier ping, but `select!` picks at random.
-        // The channel holds at most one ping.
-        if let Ok(payload) = outbox.pings.try_recv() {
-            writer.pong(payload).await?;
-        }
-        match output {
-            Output::Reply(Some(Ok(reply))) => {
-                awaits_connect_reply = false;
-                writer.send(reply).await?;
-            }
-            Output::Reply(Some(Err(reason))) => return Ok(Some(reason)),
-            // The reader has ended, and all of its messages have run.
-            Output::Reply(None) => match close_answer.take().or_else(|| outbox.read_end.try_recv().ok()) {
-                Some(ReadEnd::Close(reason)) => break reason,
-                Some(ReadEnd::Disconnected) | None => return Ok(None),
-            },
-            Output::Update(update) => match update {
+            Some(update) = updates.next(), if !(has_connected && awaits_connect_reply) => match update {
                 SubscriptionUpdate::Events(events) => {
                     writer.send(events.into_iter().map(|(_, event)| event.into())).await?;
                 }
@@ -233,7 +192,7 @@ async fn write_messages(
         }
     };
     // The client may reconnect and read the state, and no message of this connection should run after that.
-    outbox.stop_calls.cancel();
+    stop_calls.cancel();
     let deadline = Instant::now() + CALL_GRACE;
     while let Ok(Some(Ok(reply))) = tokio::time::timeout_at(deadline, outbox.replies.recv()).await {
         writer.send(reply).await?;

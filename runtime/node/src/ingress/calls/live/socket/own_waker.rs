@@ -20,19 +20,34 @@ impl Wake for WakeFlag {
     }
 }
 
-/// Polls a future only after its own wakeups, and after a move to another task. With such a move, the
+/// Polls a source only after its own wakeups, and after a move to another task. With such a move, the
 /// connection migrates to another runtime and forgets its wakers.
-pub(super) fn with_own_waker<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
-    let mut current: Option<Arc<WakeFlag>> = None;
-    poll_fn(move |context| {
-        current.take_if(|flag| !flag.task.will_wake(context.waker()));
+#[derive(Default)]
+pub(super) struct OwnWaker(Option<Arc<WakeFlag>>);
+
+impl OwnWaker {
+    pub(super) fn poll<T>(
+        &mut self,
+        context: &Context<'_>,
+        poll: impl FnOnce(&mut Context<'_>) -> Poll<T>,
+    ) -> Poll<T> {
+        self.0.take_if(|flag| !flag.task.will_wake(context.waker()));
         let new_flag = || Arc::new(WakeFlag { is_set: AtomicBool::new(true), task: context.waker().clone() });
-        let flag = current.get_or_insert_with(new_flag);
+        let flag = self.0.get_or_insert_with(new_flag);
         if !flag.is_set.swap(false, Ordering::SeqCst) {
             return Poll::Pending;
         }
-        future.as_mut().poll(&mut Context::from_waker(&Waker::from(Arc::clone(flag))))
-    })
+        let result = poll(&mut Context::from_waker(&Waker::from(Arc::clone(flag))));
+        // A source that was ready has registered no waker.
+        flag.is_set.fetch_or(result.is_ready(), Ordering::SeqCst);
+        result
+    }
+}
+
+/// Polls a future through an [`OwnWaker`].
+pub(super) fn with_own_waker<F: Future>(mut future: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    let mut waker = OwnWaker::default();
+    poll_fn(move |context| waker.poll(context, |context| future.as_mut().poll(context)))
 }
 
 #[cfg(test)]

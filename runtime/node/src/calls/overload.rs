@@ -1,0 +1,244 @@
+//! Decides when waiting calls are shed.
+//!
+//! A queue is *overloaded* if it keeps growing. Its oldest calls are then refused, so that the others are
+//! answered while their callers still wait. A long queue alone is no overload: a burst drains, and so many
+//! callers that each wait for their reply cannot make it grow.
+//!
+//! Only calls that are *late* count, so a call that starts promptly costs nothing here.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+/// The wait after which a call is late, and the interval at which it then checks its queues.
+pub const LATE_AFTER: Duration = Duration::from_millis(250);
+/// The wait after which an overloaded queue sheds a call, unless a tenth of the call's timeout is longer.
+const SHED_AFTER_MIN: Duration = Duration::from_secs(1);
+/// The interval at which a queue's length is compared.
+const WINDOW: Duration = Duration::from_millis(500);
+/// The time for which a queue must keep growing. A shorter surge is a burst.
+const GROWTH_TIME_MIN: Duration = Duration::from_millis(1500);
+/// The number of calls by which it must have grown, so that a few callers behind one slow call are no overload.
+const GROWTH_MIN: usize = 16;
+/// How long a queue stays overloaded after its last sign of that.
+pub const OVERLOAD_LINGER: Duration = Duration::from_secs(1);
+
+/// The header with which a gateway's node tells the owner that it refuses requests. It thereby keeps the
+/// owner's queue from growing. The value is the name of a [`Scope`].
+const OVERLOAD_HEADER: &str = "shardloom-overload";
+
+/// The queue that is overloaded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// The calls of one object.
+    Object,
+    /// The objects of one workload that wait to run.
+    Workload,
+}
+
+impl Scope {
+    pub fn name(self) -> &'static str {
+        match self {
+            Scope::Object => "object",
+            Scope::Workload => "workload",
+        }
+    }
+
+    pub fn header(self) -> (String, String) {
+        (OVERLOAD_HEADER.to_owned(), self.name().to_owned())
+    }
+
+    pub fn from_headers(headers: &[(String, String)]) -> Option<Scope> {
+        let (_, value) = headers.iter().find(|(name, _)| name == OVERLOAD_HEADER)?;
+        [Scope::Object, Scope::Workload].into_iter().find(|scope| scope.name() == value)
+    }
+}
+
+/// Returns the wait after which a call with this timeout may be shed.
+pub fn shed_after(timeout: Duration) -> Duration {
+    SHED_AFTER_MIN.max(timeout / 10)
+}
+
+/// The growth of one queue.
+#[derive(Debug)]
+struct QueueMeter {
+    /// The late entries, and those that were refused because the queue was full.
+    demand: usize,
+    /// The start of the current window, and the demand at that time.
+    window: (Instant, usize),
+    /// The same for the current series of windows in which the demand has grown.
+    growth: (Instant, usize),
+    overloaded_until: Instant,
+}
+
+impl QueueMeter {
+    fn new(now: Instant) -> QueueMeter {
+        QueueMeter { demand: 0, window: (now, 0), growth: (now, 0), overloaded_until: now }
+    }
+
+    fn mark_overloaded(&mut self, now: Instant) {
+        self.overloaded_until = now + OVERLOAD_LINGER;
+    }
+
+    /// Returns whether a call that has waited long enough is shed. Shedding prolongs the overload.
+    fn sheds(&mut self, is_old: bool, now: Instant) -> bool {
+        if now >= self.window.0 + WINDOW {
+            if self.demand <= self.window.1 {
+                self.growth = (now, self.demand);
+            } else if now >= self.growth.0 + GROWTH_TIME_MIN && self.demand >= self.growth.1 + GROWTH_MIN {
+                self.mark_overloaded(now);
+            }
+            self.window = (now, self.demand);
+        }
+        let sheds = is_old && now < self.overloaded_until;
+        if sheds {
+            self.mark_overloaded(now);
+        }
+        sheds
+    }
+}
+
+#[derive(Debug)]
+struct WorkloadQueues {
+    meter: QueueMeter,
+    /// The number of late calls of each object that has any, and its meter.
+    objects: HashMap<String, (usize, QueueMeter)>,
+}
+
+/// The queues of this node that have late calls.
+#[derive(Debug, Default)]
+pub struct Overload(Mutex<HashMap<String, WorkloadQueues>>);
+
+/// Counts a call as late until it is dropped.
+#[derive(Debug)]
+pub struct LateCall<'a> {
+    overload: &'a Overload,
+    workload: &'a str,
+    object: &'a str,
+}
+
+impl Overload {
+    /// `reported` is the queue that the call's gateway has found to be overloaded.
+    pub fn add<'a>(
+        &'a self,
+        workload: &'a str,
+        object: &'a str,
+        reported: Option<Scope>,
+        now: Instant,
+    ) -> LateCall<'a> {
+        let mut workloads = self.0.lock();
+        let new_queues = || WorkloadQueues { meter: QueueMeter::new(now), objects: HashMap::new() };
+        let queues = workloads.entry(workload.to_owned()).or_insert_with(new_queues);
+        let (late_count, meter) =
+            queues.objects.entry(object.to_owned()).or_insert((0, QueueMeter::new(now)));
+        queues.meter.demand += usize::from(*late_count == 0);
+        *late_count += 1;
+        meter.demand += 1;
+        match reported {
+            Some(Scope::Object) => meter.mark_overloaded(now),
+            Some(Scope::Workload) => queues.meter.mark_overloaded(now),
+            None => {}
+        }
+        LateCall { overload: self, workload, object }
+    }
+
+    /// Records that an object's queue was too long for a call.
+    pub fn record_refusal(&self, workload: &str, object: &str) {
+        if let Some((_, meter)) = self.0.lock().get_mut(workload).and_then(|it| it.objects.get_mut(object)) {
+            meter.demand += 1;
+        }
+    }
+}
+
+impl LateCall<'_> {
+    /// Returns the queue that sheds the call, if any. `is_old` says whether it has waited for [`shed_after`].
+    pub fn check(&self, is_old: bool, now: Instant) -> Option<Scope> {
+        let mut workloads = self.overload.0.lock();
+        let queues = workloads.get_mut(self.workload)?;
+        if queues.objects.get_mut(self.object)?.1.sheds(is_old, now) {
+            return Some(Scope::Object);
+        }
+        queues.meter.sheds(is_old, now).then_some(Scope::Workload)
+    }
+}
+
+impl Drop for LateCall<'_> {
+    fn drop(&mut self) {
+        let mut workloads = self.overload.0.lock();
+        let Some(queues) = workloads.get_mut(self.workload) else { return };
+        let Some((late_count, meter)) = queues.objects.get_mut(self.object) else { return };
+        *late_count -= 1;
+        meter.demand -= 1;
+        if *late_count == 0 {
+            queues.objects.remove(self.object);
+            queues.meter.demand -= 1;
+        }
+        if queues.objects.is_empty() {
+            workloads.remove(self.workload);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::VecDeque;
+
+    use proptest::prelude::*;
+
+    use super::*;
+
+    const STEP: Duration = Duration::from_millis(10);
+
+    /// Runs a queue that starts one call per step, for 30 s. `arrivals` gets the step and the queue's length.
+    /// Returns the step and the wait of each call that started, and the number of shed calls.
+    fn simulate(
+        is_one_object: bool,
+        arrivals: impl Fn(u32, usize) -> usize,
+    ) -> (Vec<(u32, Duration)>, usize) {
+        let names =
+            Vec::from_iter((0..10_000).map(|number| (number * u32::from(!is_one_object)).to_string()));
+        let (overload, start, mut names) = (Overload::default(), Instant::now(), names.iter().cycle());
+        let (mut queue, mut started, mut shed_count) = (VecDeque::new(), Vec::new(), 0);
+        for step in 0..3000 {
+            let now = start + STEP * step;
+            for name in names.by_ref().take(arrivals(step, queue.len())) {
+                queue.push_back((step, name, None));
+            }
+            queue.retain_mut(|(arrival, name, late)| {
+                let waited = STEP * (step - *arrival);
+                if waited.is_zero() || waited.as_millis() % LATE_AFTER.as_millis() != 0 {
+                    return true;
+                }
+                let late = late.get_or_insert_with(|| overload.add("w", name, None, now));
+                let is_shed = late.check(waited >= SHED_AFTER_MIN, now).is_some();
+                shed_count += usize::from(is_shed);
+                !is_shed
+            });
+            started.extend(queue.pop_front().map(|(arrival, ..)| (step, STEP * (step - arrival))));
+        }
+        drop(queue);
+        assert!(overload.0.lock().is_empty());
+        (started, shed_count)
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(8))]
+
+        #[test]
+        fn overload_keeps_waits_short_and_ends(is_one_object: bool, factor in 2..12_usize) {
+            let (started, _) = simulate(is_one_object, |step, _| if step < 1000 { factor } else { step as usize % 2 });
+            prop_assert!(started.iter().filter(|(step, _)| *step < 1000).count() == 1000);
+            prop_assert!(started.iter().all(|(_, waited)| waited.as_secs() < 2));
+            prop_assert!(started.iter().all(|(step, waited)| *step < 1400 || *waited < LATE_AFTER));
+        }
+
+        #[test]
+        fn bursts_and_waiting_callers_are_not_shed(is_one_object: bool, calls in 1..900_usize, steps in 1..90_u32) {
+            let burst = |step, _| if step < steps { calls.div_ceil(steps as usize) } else { 0 };
+            prop_assert_eq!(simulate(is_one_object, burst).1, 0);
+            prop_assert_eq!(simulate(is_one_object, |_, length| calls - length).1, 0);
+        }
+    }
+}
