@@ -133,8 +133,8 @@ test("a broadcast reaches every socket, or closes those that it misses", async (
 
 test("a socket that has skipped many private messages can still send and receive", async () => {
   const [talker, listener] = [await site.join("private"), await site.join("private")];
-  for (const _ of range(400)) talker.send("ping");
-  for (const _ of range(400)) assert.equal(await talker.next(), "pong");
+  for (let sent = 0; sent < 400; sent++) talker.send("ping");
+  for (let received = 0; received < 400; received++) assert.equal(await talker.next(), "pong");
   listener.send("hello");
   assert.deepEqual([await listener.next(), await talker.next()], ["hello", "hello"]);
   for (const peer of [talker, listener]) peer.socket.terminate();

@@ -14,7 +14,7 @@ use tokio::time::Instant;
 
 /// The wait after which a call is late, and the interval at which it then checks its queues.
 pub const LATE_AFTER: Duration = Duration::from_millis(250);
-/// The wait after which an overloaded queue sheds a call, unless a tenth of the call's timeout is longer.
+/// The wait after which an overloaded queue sheds a call, for each minute of the call's timeout.
 const SHED_AFTER_MIN: Duration = Duration::from_secs(1);
 /// The interval at which a queue's length is compared.
 const WINDOW: Duration = Duration::from_millis(500);
@@ -58,7 +58,7 @@ impl Scope {
 
 /// Returns the wait after which a call with this timeout may be shed.
 pub fn shed_after(timeout: Duration) -> Duration {
-    SHED_AFTER_MIN.max(timeout / 10)
+    SHED_AFTER_MIN.max(timeout / 60)
 }
 
 /// The growth of one queue.

@@ -1,5 +1,7 @@
 // Objects and routes that each use up one resource of a node.
 
+/* global WebSocketPair */
+
 import { DurableObject } from "cloudflare:workers";
 
 /** Longer than any test, so that only an eviction saves. */

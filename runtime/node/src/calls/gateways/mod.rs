@@ -38,6 +38,9 @@ use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
 use crate::view::{View, Workload, WorkloadRevision};
 
+/// Even in a full gateway, this many requests, or a sixteenth of them, may wait for one object.
+const OBJECT_REQUESTS_MIN: usize = 8;
+
 pub struct Gateways {
     cluster: Arc<ClusterClient>,
     guests: Arc<GuestRuntime>,
@@ -201,11 +204,12 @@ impl Gateways {
     ) -> Result<Option<ObjectShare>, Problem> {
         let node_free = self.capacity.saturating_sub(self.running.load(Ordering::Relaxed));
         let free = gateway.requests.available_permits().min(node_free);
-        if self.request_count(gateway) <= free / 8 {
+        let running = self.request_count(gateway);
+        if running <= free / 8 {
             return Ok(None);
         }
         let cause = "too many of the gateway's requests wait for this object";
-        let share = gateway.objects.admit(object, request, free);
+        let share = gateway.objects.admit(object, request, free.max(running / 16).max(OBJECT_REQUESTS_MIN));
         share.map(Some).ok_or_else(|| Problem::at_limit("gateway_requests_max", cause))
     }
 

@@ -34,17 +34,17 @@ pub struct ObjectShare {
 }
 
 impl ObjectShares {
-    /// Admits a request's call, unless more requests wait for the object than the gateway has left. One
-    /// object therefore gets half of the requests, and two get a third each.
+    /// Admits a request's call, unless more than `others_max` other requests wait for the object. If that is
+    /// the number that the gateway has left, one object gets half of its requests, and two get a third each.
     pub(super) fn admit(
         self: &Arc<Self>,
         object: (&str, &str),
         request: usize,
-        free_requests: usize,
+        others_max: usize,
     ) -> Option<ObjectShare> {
         let (object, mut objects) = (self.hasher.hash_one(object), self.objects.lock());
         let waiters = objects.entry(object).or_default();
-        if waiters.requests.len() > free_requests && !waiters.requests.contains_key(&request) {
+        if waiters.requests.len() > others_max && !waiters.requests.contains_key(&request) {
             waiters.refused_at = Some(Instant::now());
             return None;
         }
