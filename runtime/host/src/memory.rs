@@ -13,8 +13,9 @@ use crate::resident_memory::private_bytes;
 use crate::slots::{are_slots_low, has_spare_slots};
 
 /// An instance shares its initial memory with the others of its component, and copies only the pages that it
-/// writes. That memory therefore counts a quarter, but at least this much.
-pub const INSTANCE_BYTES_MIN: u64 = 1 << 20;
+/// writes. That memory therefore counts a quarter, but at least this much. The floor also covers the shared
+/// pages, which the resident set size counts again for each instance.
+pub const INSTANCE_BYTES_MIN: u64 = 1408 << 10;
 /// The reciprocal of the fraction of the limit that is freed before an instance starts, so that few guests
 /// have to wait for an eviction when they grow.
 const HEADROOM_DIVISOR: u64 = 16;

@@ -95,13 +95,17 @@ async function overload(site) {
   printRow("Load", "Capacity", "Offered", "Answered in time", "Quiet failures", "Quiet p99", "p50 5 s later");
   for (const [title, send] of Object.entries(loads)) {
     await capacityOf(send);
+    let next = await capacityOf(send);
     for (const factor of [0.5, 1, 3, 10]) {
-      const capacity = await capacityOf(send);
+      const capacity = next;
       const [own, other] = await Promise.all([openLoop(send, factor * capacity, LOAD_MS), openLoop(quiet, 50, LOAD_MS)]);
       if (factor > 0.5) await openLoop(send, capacity / 2, RECOVERY_MS);
       const later = await latencies(send, capacity / 2, 1000);
       const [answers, quietAnswers] = [(await Promise.all(own)).filter(Boolean), await Promise.all(other)];
-      const share = answers.length / ((capacity * (LOAD_MS + percentile([0, ...answers.slice(-10)], 0.5))) / 1000);
+      // A shared machine changes its speed, and the last answers arrive after the end of the load.
+      next = await capacityOf(send);
+      const seconds = (LOAD_MS + percentile([0, ...answers.slice(-10)], 0.5)) / 1000;
+      const share = answers.length / seconds / ((capacity + next) / 2);
       const failures = quietAnswers.filter((latency) => latency === undefined).length;
       printRow(title, `${capacity.toFixed(0)}/s`, `${factor}×`, `${(100 * share).toFixed(0)}%`, failures, milliseconds(quietAnswers, 0.99), milliseconds(later, 0.5));
     }

@@ -66,10 +66,10 @@ test("instances with pending saves are flushed if nothing else is idle", async (
   assert.ok(texts.every(({ inMemory, saved }) => (inMemory ?? saved) === "edit"));
 });
 
-test("a waiting request of a gateway counts about a MiB", async (context) => {
+test("a waiting request of a gateway counts under 2 MiB", async (context) => {
   const service = await slowService(context);
-  const requests = range(80).map(() => site.worker.request(`/proxy?with=${service.url}`));
-  await until("all requests to wait", () => service.held.length === 80);
+  const requests = range(70).map(() => site.worker.request(`/proxy?with=${service.url}`));
+  await until("all requests to wait", () => service.held.length === 70);
   service.release();
   assert.ok((await Promise.all(requests)).every(({ status }) => status === 200));
 });

@@ -22,6 +22,8 @@ const WINDOW: Duration = Duration::from_millis(500);
 const GROWTH_TIME_MIN: Duration = Duration::from_millis(1500);
 /// The number of calls by which it must have grown, so that a few callers behind one slow call are no overload.
 const GROWTH_MIN: usize = 16;
+/// The most late calls of one object that count for its workload, which a hot object alone must not overload.
+const COUNTED_PER_OBJECT_MAX: usize = GROWTH_MIN / 2;
 /// How long a queue stays overloaded after its last sign of that.
 pub const OVERLOAD_LINGER: Duration = Duration::from_secs(1);
 
@@ -34,7 +36,7 @@ const OVERLOAD_HEADER: &str = "shardloom-overload";
 pub enum Scope {
     /// The calls of one object.
     Object,
-    /// The objects of one workload that wait to run.
+    /// The calls of one workload, which share its permits and the CPUs.
     Workload,
 }
 
@@ -133,7 +135,7 @@ impl Overload {
         let queues = workloads.entry(workload.to_owned()).or_insert_with(new_queues);
         let (late_count, meter) =
             queues.objects.entry(object.to_owned()).or_insert((0, QueueMeter::new(now)));
-        queues.meter.demand += usize::from(*late_count == 0);
+        queues.meter.demand += usize::from(*late_count < COUNTED_PER_OBJECT_MAX);
         *late_count += 1;
         meter.demand += 1;
         match reported {
@@ -171,9 +173,9 @@ impl Drop for LateCall<'_> {
         let Some((late_count, meter)) = queues.objects.get_mut(self.object) else { return };
         *late_count -= 1;
         meter.demand -= 1;
+        queues.meter.demand -= usize::from(*late_count < COUNTED_PER_OBJECT_MAX);
         if *late_count == 0 {
             queues.objects.remove(self.object);
-            queues.meter.demand -= 1;
         }
         if queues.objects.is_empty() {
             workloads.remove(self.workload);
@@ -191,14 +193,14 @@ mod tests {
 
     const STEP: Duration = Duration::from_millis(10);
 
+    fn object_counts() -> impl Strategy<Value = u32> {
+        prop::sample::select(&[1, 3, 20, 100, 500, 10_000][..])
+    }
+
     /// Runs a queue that starts one call per step, for 30 s. `arrivals` gets the step and the queue's length.
     /// Returns the step and the wait of each call that started, and the number of shed calls.
-    fn simulate(
-        is_one_object: bool,
-        arrivals: impl Fn(u32, usize) -> usize,
-    ) -> (Vec<(u32, Duration)>, usize) {
-        let names =
-            Vec::from_iter((0..10_000).map(|number| (number * u32::from(!is_one_object)).to_string()));
+    fn simulate(objects: u32, arrivals: impl Fn(u32, usize) -> usize) -> (Vec<(u32, Duration)>, usize) {
+        let names = Vec::from_iter((0..10_000).map(|number| (number % objects).to_string()));
         let (overload, start, mut names) = (Overload::default(), Instant::now(), names.iter().cycle());
         let (mut queue, mut started, mut shed_count) = (VecDeque::new(), Vec::new(), 0);
         for step in 0..3000 {
@@ -224,21 +226,21 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(8))]
+        #![proptest_config(ProptestConfig::with_cases(24))]
 
         #[test]
-        fn overload_keeps_waits_short_and_ends(is_one_object: bool, factor in 2..12_usize) {
-            let (started, _) = simulate(is_one_object, |step, _| if step < 1000 { factor } else { step as usize % 2 });
+        fn overload_keeps_waits_short_and_ends(objects in object_counts(), factor in 2..12_usize) {
+            let (started, _) = simulate(objects, |step, _| if step < 1000 { factor } else { step as usize % 2 });
             prop_assert!(started.iter().filter(|(step, _)| *step < 1000).count() == 1000);
             prop_assert!(started.iter().all(|(_, waited)| waited.as_secs() < 2));
             prop_assert!(started.iter().all(|(step, waited)| *step < 1400 || *waited < LATE_AFTER));
         }
 
         #[test]
-        fn bursts_and_waiting_callers_are_not_shed(is_one_object: bool, calls in 1..900_usize, steps in 1..90_u32) {
+        fn bursts_and_waiting_callers_are_not_shed(objects in object_counts(), calls in 1..900_usize, steps in 1..90_u32) {
             let burst = |step, _| if step < steps { calls.div_ceil(steps as usize) } else { 0 };
-            prop_assert_eq!(simulate(is_one_object, burst).1, 0);
-            prop_assert_eq!(simulate(is_one_object, |_, length| calls - length).1, 0);
+            prop_assert_eq!(simulate(objects, burst).1, 0);
+            prop_assert_eq!(simulate(objects, |_, length| calls - length).1, 0);
         }
     }
 }

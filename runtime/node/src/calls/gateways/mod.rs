@@ -122,9 +122,8 @@ impl Gateways {
     ) -> Arc<Gateways> {
         let instances_max = (limits.instances_max as usize).min(shardloom_host::instances_max());
         let (instances_max, requests_max) = (instances_max.div_ceil(2), limits.gateway_requests_max as usize);
-        // An instance grows by about a quarter in its first requests.
-        let fitting_count =
-            limits.guests_memory_bytes_max / 2 / (INSTANCE_BYTES_MIN + INSTANCE_BYTES_MIN / 4);
+        // An instance grows by about a page in its first requests.
+        let fitting_count = limits.guests_memory_bytes_max / 2 / (INSTANCE_BYTES_MIN + (64 << 10));
         let capacity = instances_max.min(fitting_count as usize).max(1);
         let gateways = Arc::new(Gateways {
             capacity,

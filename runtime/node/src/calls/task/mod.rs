@@ -244,6 +244,8 @@ impl ShardTask {
     async fn acquire_busy_permit(&mut self, call: &QueuedCall) -> (Option<OwnedSemaphorePermit>, usize) {
         let (instances, name) = (&self.context.instances, &call.workload.name);
         match call.workload.spec.state_scope {
+            // A cancelled call must not delay those behind it.
+            _ if !call.cancel_handle.is_queued() => (None, 0),
             _ if call.query.is_some() => {
                 self.gate.release_while(pin!(instances.acquire_for_query(name))).await
             }
