@@ -98,6 +98,8 @@ impl ResourceLimiter for StoreLimiter {
         };
         if let Err(bytes_max) = result {
             self.hit = Some(LimitHit::TotalMemory(bytes_max));
+            // A stateless guest has nothing to lose. It would report the node's overload as its own error.
+            wasmtime::ensure!(!self.reservation.is_stateless(), "the node is out of memory");
             return Ok(false);
         }
         self.memory_bytes += growth;

@@ -223,6 +223,10 @@ impl MemoryReservation {
         MemoryReservation { memory: &MEMORY, is_stateless, bytes: 0, shared_bytes: 0 }
     }
 
+    pub(crate) fn is_stateless(&self) -> bool {
+        self.is_stateless
+    }
+
     /// Returns an empty reservation that counts against the same limits.
     pub(crate) fn sibling(&self) -> MemoryReservation {
         MemoryReservation { bytes: 0, shared_bytes: 0, ..*self }

@@ -87,7 +87,8 @@ impl fmt::Display for LimitHit {
             LimitHit::Memory(bytes) => write!(f, "memory ({bytes} bytes)"),
             LimitHit::TotalMemory(bytes) => write!(
                 f,
-                "total memory of the node's instances ({bytes} bytes, `limits.guests_memory_bytes_max`)"
+                "total memory of the node's instances ({bytes} bytes, `limits.guests_memory_bytes_max`, \
+                 or half of it for gateways)"
             ),
             LimitHit::Tables(elements) => write!(f, "tables ({elements} elements)"),
             LimitHit::Stack(bytes) => write!(f, "stack ({bytes} bytes)"),

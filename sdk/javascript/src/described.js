@@ -3,7 +3,7 @@
 /** Maximum causes to log for one error. It also ends a cycle. */
 const CAUSES_MAX = 8;
 
-const MEMORY_ADVICE = "the instance needs more memory than the workload's limit `memory_bytes` allows";
+const MEMORY_ADVICE = "the instance needs more memory than the workload's limit `memory_bytes` allows, or than the node has free";
 
 /**
  * Returns the message and stack of an error, followed by those of its causes.

@@ -119,6 +119,14 @@ test("slow readers of a gateway and of a class stop no other workload", async ()
   await untilDrained();
 });
 
+test("a gateway's request that finds no memory gets a refusal", async () => {
+  const holder = download(80 * MIB);
+  await until("the first download to hold its memory", () => holder.readableLength > 0 || holder.read(0));
+  const { status, headers, text } = await site.worker.request(`/download?with=${80 * MIB}`);
+  holder.destroy();
+  assert.deepEqual([status, headers["retry-after"]], [503, "1"], text);
+});
+
 test("a broadcast reaches every socket, or closes those that it misses", async () => {
   const peers = await Promise.all(range(30).map(() => site.join("editors")));
   const text = "x".repeat(200_000);

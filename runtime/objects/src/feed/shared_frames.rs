@@ -25,7 +25,7 @@ pub(super) fn position(entries: &[FeedEntry], entry: &FeedEntry) -> Option<(usiz
 
 /// Returns the entry that makes a socket's client reconnect and read the state.
 pub(super) fn missed_frame(socket: SocketId) -> FeedEntry {
-    FeedEntry::Close(socket, CloseFrame { code: 1012, reason: "a message exceeded event_bytes".to_owned() })
+    FeedEntry::Close(socket, CloseFrame { code: 1012, reason: "the call exceeded event_bytes".to_owned() })
 }
 
 /// Gives each recipient its own entry. Sockets whose copies do not fit into one call are closed.

@@ -6,6 +6,8 @@ import manifest from "shardloom-cloudflare/manifest";
 
 import { decode, encode } from "#engine";
 
+import { Invalid } from "../failure.js";
+import { log } from "../log.js";
 import { Event, EventTarget } from "../web/events.js";
 import { INTERNAL, defineInterface, viewOf } from "../web/webidl.js";
 import { deserialize, serialize } from "./serialization.js";
@@ -117,8 +119,14 @@ export class WebSocket extends EventTarget {
     if (!state.isAccepted) throw new TypeError("You must call one of accept() or state.acceptWebSocket() on this WebSocket before sending messages.");
     if (state.hasSentClose) throw new TypeError("Can't call WebSocket send() after close().");
     const data = typeof message === "string" ? message : (viewOf(message) ?? `${message}`);
-    if (state.connection === undefined) state.sendWhenBound(data.slice());
-    else state.connection.send(data);
+    if (state.connection === undefined) return state.sendWhenBound(data.slice());
+    try {
+      state.connection.send(data);
+    } catch (error) {
+      if (!(error instanceof Invalid)) throw error;
+      // The node closes this socket. An exception would end the program's loop, and leave the others open without the message.
+      log.warn?.(`a WebSocket was closed: ${error.message}`);
+    }
   }
 
   close(code = 1000, reason = "") {

@@ -46,11 +46,7 @@ export class Thing extends DurableObject {
   webSocketMessage(sender, message) {
     if (message === "ping") return sender.send("pong");
     for (const [index, socket] of this.ctx.getWebSockets().entries()) {
-      try {
-        socket.send(message.startsWith("each") ? index + message : message);
-      } catch {
-        // Libraries take a failed send for a peer that has left.
-      }
+      socket.send(message.startsWith("each") ? index + message : message);
     }
   }
 

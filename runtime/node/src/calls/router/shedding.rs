@@ -46,7 +46,7 @@ pub(super) async fn shed(
             if let Some(scope) = late.check(now >= old_at, now)
                 && handle.cancel()
             {
-                let message = format!("calls to this {} arrive faster than they can run", scope.name());
+                let message = format!("calls to this {} arrive faster than they finish", scope.name());
                 return Problem { limit: Some("queue_age"), ..Problem::new(Code::Overloaded, message) };
             }
             sleep(LATE_AFTER).await;
