@@ -35,7 +35,7 @@ async function memory(site) {
   }
   printRow("CPU time per call", "Warm", "New instance", "New instance, with eviction");
   const rows = [];
-  for (const [title, add] of Object.entries(kinds)) rows.push([title, await cpuPerCall(add, range(1000).map(() => "warm")), await cpuPerCall(add, range(300))]);
+  for (const [title, add] of Object.entries(kinds)) rows.push([title, await cpuPerCall(add, range(1000).map(() => "warm")), await cpuPerCall(add, range(250))]);
   assert.equal(await site.metric("instances_evicted_total"), 0);
   for (const [index, add] of Object.values(kinds).entries()) printRow(...rows[index], await cpuPerCall(add, range(OBJECTS).map((key) => `object-${key}`)));
   for (const index of range(PENDING_SAVES)) assert.deepEqual(await site.worker.json(`/texts/note-${index}`), { inMemory: "edit", saved: "edit" });

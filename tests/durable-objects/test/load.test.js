@@ -120,9 +120,9 @@ test("slow readers of a gateway and of a class stop no other workload", async ()
 });
 
 test("a gateway's request that finds no memory gets a refusal", async () => {
-  const holder = download(80 * MIB);
+  const holder = download(45 * MIB);
   await until("the first download to hold its memory", () => holder.readableLength > 0 || holder.read(0));
-  const { status, headers, text } = await site.worker.request(`/download?with=${80 * MIB}`);
+  const { status, headers, text } = await site.worker.request(`/download?with=${45 * MIB}`);
   holder.destroy();
   assert.deepEqual([status, headers["retry-after"]], [503, "1"], text);
 });

@@ -164,7 +164,11 @@ impl InFlightShare {
     fn check_bytes(&self, own: u64) -> Result<(), Problem> {
         let (held, used) = (self.bytes.load(Ordering::Relaxed), self.totals.bytes.load(Ordering::Relaxed));
         let max = self.totals.bytes_max;
-        if used <= max && is_within_share(held.saturating_sub(own), used.saturating_sub(own), max) {
+        // Another workload's last reply may have exceeded the limit.
+        let is_quiet =
+            held <= SMALL_REPLY_BYTES as u64 && used <= max.saturating_mul(REPLY_OVERCOMMIT_FACTOR);
+        let others = (held.saturating_sub(own), used.saturating_sub(own));
+        if (is_quiet && held < used) || (used <= max && is_within_share(others.0, others.1, max)) {
             return Ok(());
         }
         Err(Problem::at_limit("calls_in_flight_bytes_max", "too many calls in flight on this node"))
@@ -290,6 +294,8 @@ mod tests {
             let held = Vec::from_iter(std::iter::from_fn(|| limiter.share_of("busy").reserve(bytes).ok()));
             assert_eq!(held.len(), if bytes == 0 { 876 } else { 57 });
             assert!(limiter.share_of("quiet").reserve(bytes).is_ok_and(|permit| permit.start(0).is_ok()));
+            let _unread = limiter.share_of("busy").track_reply(vec![0; 65 << 20].into());
+            assert!(limiter.share_of("quiet").reserve(100).is_ok_and(|permit| permit.start(0).is_ok()));
         }
     }
 
