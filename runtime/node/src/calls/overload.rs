@@ -210,7 +210,7 @@ mod tests {
             }
             queue.retain_mut(|(arrival, name, late)| {
                 let waited = STEP * (step - *arrival);
-                if waited.is_zero() || waited.as_millis() % LATE_AFTER.as_millis() != 0 {
+                if waited.is_zero() || !waited.as_millis().is_multiple_of(LATE_AFTER.as_millis()) {
                     return true;
                 }
                 let late = late.get_or_insert_with(|| overload.add("w", name, None, now));
