@@ -23,7 +23,8 @@ const GROWTH_TIME_MIN: Duration = Duration::from_millis(1500);
 /// The number of calls by which it must have grown, so that a few callers behind one slow call are no overload.
 const GROWTH_MIN: usize = 16;
 /// The most late calls of one object that count for its workload, which a hot object alone must not overload.
-const COUNTED_PER_OBJECT_MAX: usize = GROWTH_MIN / 2;
+/// A smaller number would hide the workload's growth before any object's own queue shows it.
+const COUNTED_PER_OBJECT_MAX: usize = GROWTH_MIN - 1;
 /// How long a queue stays overloaded after its last sign of that.
 pub const OVERLOAD_LINGER: Duration = Duration::from_secs(1);
 
