@@ -21,8 +21,8 @@ pub const INSTANCE_BYTES_MIN: u64 = 1408 << 10;
 const HEADROOM_DIVISOR: u64 = 16;
 /// The reciprocal of the fraction of the idle instances to evict at once, because each search visits all.
 const BATCH_DIVISOR: usize = 32;
-/// While instances are being released, guests may exceed the limit by an eighth, or by this much. Saving their
-/// work takes memory too.
+/// While instances are being released, guests may exceed the limit by an eighth, or by this much. Saving
+/// their work takes memory too.
 const OVERDRAFT_BYTES_MIN: u64 = 32 << 20;
 /// The node's own memory is expected to stay below half of the guests' limit, or below this.
 const NODE_BYTES_MIN: u64 = 256 << 20;

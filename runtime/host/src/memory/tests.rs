@@ -1,3 +1,5 @@
+//! Tests of the accounting and eviction of the guests' memory.
+
 use proptest::prelude::*;
 
 use super::*;

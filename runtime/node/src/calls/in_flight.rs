@@ -160,7 +160,7 @@ impl InFlightShare {
         }
     }
 
-    /// Checks the counted bytes. The share ignores the caller's `own` bytes, so that one body can fill the limit.
+    /// Checks the counted bytes. The share ignores the caller's `own`, so one body can fill the limit.
     fn check_bytes(&self, own: u64) -> Result<(), Problem> {
         let (held, used) = (self.bytes.load(Ordering::Relaxed), self.totals.bytes.load(Ordering::Relaxed));
         let max = self.totals.bytes_max;

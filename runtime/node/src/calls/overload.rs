@@ -22,7 +22,7 @@ const WINDOW: Duration = Duration::from_millis(500);
 const GROWTH_TIME_MIN: Duration = Duration::from_millis(1500);
 /// The number of calls by which it must have grown, so that a few callers behind one slow call are no overload.
 const GROWTH_MIN: usize = 16;
-/// The most late calls of one object that count for its workload, which a hot object alone must not overload.
+/// The most late calls of one object that count for its workload, which one hot object must not overload.
 /// A smaller number would hide the workload's growth before any object's own queue shows it.
 const COUNTED_PER_OBJECT_MAX: usize = GROWTH_MIN - 1;
 /// How long a queue stays overloaded after its last sign of that.

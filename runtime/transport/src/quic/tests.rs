@@ -1,3 +1,5 @@
+//! Tests of the QUIC settings on a simulated link.
+
 use std::net::SocketAddr;
 
 use quinn_proto::{Connection, DatagramEvent, Dir, Endpoint, Event, StreamEvent};

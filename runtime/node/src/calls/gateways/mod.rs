@@ -194,7 +194,7 @@ impl Gateways {
     }
 
     /// Admits a request's call to an object, unless the object has its share of the gateway's requests.
-    /// `request` identifies the request. Returns `None` if the gateway has too few requests for that to matter.
+    /// `request` identifies the request. Returns `None` if the gateway has too few requests for a share.
     pub fn admit_call(
         &self,
         gateway: &Gateway,
