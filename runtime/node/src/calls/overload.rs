@@ -20,7 +20,7 @@ const SHED_AFTER_MIN: Duration = Duration::from_secs(1);
 const WINDOW: Duration = Duration::from_millis(500);
 /// The time for which a queue must keep growing. A shorter surge is a burst.
 const GROWTH_TIME_MIN: Duration = Duration::from_millis(1500);
-/// The number of calls by which it must have grown, so that a few callers behind one slow call are no overload.
+/// The number of calls by which it must have grown, since a few callers behind one slow call are no overload.
 const GROWTH_MIN: usize = 16;
 /// The most late calls of one object that count for its workload, which one hot object must not overload.
 /// A smaller number would hide the workload's growth before any object's own queue shows it.
