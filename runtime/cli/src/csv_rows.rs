@@ -52,7 +52,9 @@ fn check_widths(text: &str, delimiter: u8) -> anyhow::Result<()> {
         return Ok(());
     }
     let mut reader = csv_core::ReaderBuilder::new().delimiter(delimiter).build();
-    let (mut offset, mut width, mut cell) = (0, 0, [0; 1024]);
+    let mut offset = 0;
+    let mut width = 0;
+    let mut cell = [0; 1024];
     while offset < text.len() {
         let (result, read_bytes, _) = reader.read_field(&text.as_bytes()[offset..], &mut cell);
         offset += read_bytes;

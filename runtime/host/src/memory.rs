@@ -26,8 +26,10 @@ const BATCH_DIVISOR: usize = 32;
 const OVERDRAFT_BYTES_MIN: u64 = 32 << 20;
 /// The node's own memory is expected to stay below half of the guests' limit, or below this.
 const NODE_BYTES_MIN: u64 = 256 << 20;
-/// How long a new instance waits for others to save their work and go, and how often it checks.
-const RELEASE_WAIT: (Duration, Duration) = (Duration::from_secs(2), Duration::from_millis(5));
+/// The longest wait of a new instance for others to save their work and be released.
+const RELEASE_WAIT_MAX: Duration = Duration::from_secs(2);
+/// The interval at which it checks for free memory meanwhile.
+const RELEASE_POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 static MEMORY: GuestMemory = GuestMemory::new(u64::MAX);
 
@@ -103,12 +105,12 @@ pub fn has_spare_guest_memory() -> bool {
 
 /// Frees memory and mappings for a new instance.
 pub(crate) async fn make_room(is_stateless: bool) {
-    let end = tokio::time::Instant::now() + RELEASE_WAIT.0;
+    let end = tokio::time::Instant::now() + RELEASE_WAIT_MAX;
     while MEMORY.restore_headroom(is_stateless) == Eviction::Pending
         && MEMORY.free_bytes(is_stateless) < MEMORY.headroom_bytes() / 2
         && tokio::time::Instant::now() < end
     {
-        tokio::time::sleep(RELEASE_WAIT.1).await;
+        tokio::time::sleep(RELEASE_POLL_INTERVAL).await;
     }
 }
 

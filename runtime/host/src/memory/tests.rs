@@ -40,7 +40,7 @@ proptest! {
         let memory = &*Box::leak(Box::new(GuestMemory::new(BYTES_MAX)));
         let owners = [false, true].map(|are_stateless| Arc::new(Owner { are_stateless, idle: Mutex::default() }));
         memory.owners.lock().extend(owners.iter().map(|owner| Arc::<Owner>::downgrade(owner) as _));
-        let (start, mut running) = (Instant::now(), Vec::<MemoryReservation>::new());
+        let start = Instant::now(); let mut running = Vec::<MemoryReservation>::new();
         for (step, (is_stateless, bytes, ends_call)) in steps.into_iter().enumerate() {
             let held = |only_stateless: bool| {
                 running.iter().filter(|it| it.is_stateless || !only_stateless).map(|it| it.bytes).sum::<u64>()

@@ -136,7 +136,8 @@ impl InFlightLimiter {
         if shares.len() == shares.capacity() {
             shares.retain(|_, share| Arc::strong_count(share) > 1);
         }
-        let (totals, (calls, bytes)) = (Arc::clone(&self.totals), Default::default());
+        let totals = Arc::clone(&self.totals);
+        let (calls, bytes) = Default::default();
         Arc::clone(shares.entry(workload.to_owned()).or_insert(Arc::new(InFlightShare {
             totals,
             calls,
@@ -317,10 +318,8 @@ mod tests {
 
     #[tokio::test]
     async fn only_slow_reader_is_rejected() {
-        let (in_flight, budget) = (
-            InFlightLimiter::new(10, 10 << 20, Default::default()).share_of("w"),
-            ConnectionBudget::new(1 << 20),
-        );
+        let in_flight = InFlightLimiter::new(10, 10 << 20, Default::default()).share_of("w");
+        let budget = ConnectionBudget::new(1 << 20);
         let reply = || Bytes::from(vec![0; 1 << 20]);
         let (queued, unread) = Arc::clone(&budget)
             .scope(async { (in_flight.reserve(0).unwrap(), in_flight.track_reply(reply())) })

@@ -202,8 +202,12 @@ mod tests {
     /// Returns the step and the wait of each call that started, and the number of shed calls.
     fn simulate(objects: u32, arrivals: impl Fn(u32, usize) -> usize) -> (Vec<(u32, Duration)>, usize) {
         let names = Vec::from_iter((0..10_000).map(|number| (number % objects).to_string()));
-        let (overload, start, mut names) = (Overload::default(), Instant::now(), names.iter().cycle());
-        let (mut queue, mut started, mut shed_count) = (VecDeque::new(), Vec::new(), 0);
+        let mut names = names.iter().cycle();
+        let overload = Overload::default();
+        let start = Instant::now();
+        let mut queue = VecDeque::new();
+        let mut started = Vec::new();
+        let mut shed_count = 0;
         for step in 0..3000 {
             let now = start + STEP * step;
             for name in names.by_ref().take(arrivals(step, queue.len())) {

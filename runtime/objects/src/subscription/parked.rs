@@ -111,7 +111,8 @@ mod tests {
     fn notifications(sends: &[(u8, bool)]) -> Vec<FeedNotification> {
         let connect =
             |socket: u8| published(u64::from(socket) + 1, FeedEntry::Connected(SocketId(socket.into())));
-        let (mut all, mut call) = (Vec::from_iter((0..SOCKETS).map(connect)), u64::from(SOCKETS));
+        let mut all = Vec::from_iter((0..SOCKETS).map(connect));
+        let mut call = u64::from(SOCKETS);
         for (index, &(socket, is_ephemeral)) in sends.iter().enumerate() {
             let event = FeedEvent::text("", index.to_string());
             let recipients = match socket {
@@ -131,7 +132,8 @@ mod tests {
 
     /// Returns each socket's frames, and how often it was woken.
     fn deliver(notifications: &[FeedNotification], may_park: bool) -> Vec<(Vec<FeedEvent>, usize)> {
-        let (mut cache, mut parked) = (FeedCache::default(), ParkedSubscribers::default());
+        let mut cache = FeedCache::default();
+        let mut parked = ParkedSubscribers::default();
         let mut subscribers = Vec::from_iter((0..SOCKETS).map(|socket| {
             let mut subscriber = Subscriber::new(id(0), Topics::parse(""), 0);
             subscriber.select_socket(SocketId(socket.into()));
@@ -142,7 +144,8 @@ mod tests {
             parked.advance(notification, |index: usize, position| subscribers[index].skip_to(position));
             cache.handle_notification(notification.clone());
             for (index, subscriber) in subscribers.iter_mut().enumerate() {
-                let (socket, (frames, wakeups)) = (SocketId(index as u128), &mut received[index]);
+                let socket = SocketId(index as u128);
+                let (frames, wakeups) = &mut received[index];
                 if parked.contains(socket) {
                     continue;
                 }

@@ -28,7 +28,8 @@ impl Link {
         client.transport_config(transport);
 
         let endpoint = |server| Endpoint::new(Arc::new(endpoint_config([0; 32])), server, false, None);
-        let (now, mut dialler) = (Instant::now(), endpoint(None));
+        let now = Instant::now();
+        let mut dialler = endpoint(None);
         let (_, connection) = dialler.connect(now, client, address(1), "node").unwrap();
         Link { now, sides: [(dialler, Some(connection)), (endpoint(Some(Arc::new(server))), None)] }
     }

@@ -42,7 +42,8 @@ impl ObjectShares {
         request: usize,
         others_max: usize,
     ) -> Option<ObjectShare> {
-        let (object, mut objects) = (self.hasher.hash_one(object), self.objects.lock());
+        let object = self.hasher.hash_one(object);
+        let mut objects = self.objects.lock();
         let waiters = objects.entry(object).or_default();
         if waiters.requests.len() > others_max && !waiters.requests.contains_key(&request) {
             waiters.refused_at = Some(Instant::now());

@@ -458,7 +458,8 @@ impl CallRouter {
             };
             let tasks_max = to_usize(self.limits.instances_max);
             let queue_max = to_usize(self.limits.shard_queue_calls_max);
-            let (ids, tasks) = (Arc::clone(&self.ids), self.tasks.clone());
+            let ids = Arc::clone(&self.ids);
+            let tasks = self.tasks.clone();
             let slots = Arc::new(ShardSlots::new(Arc::new(context), ids, tasks_max, queue_max, tasks));
             shardloom_host::register_idle_instances(&slots);
             slots

@@ -36,8 +36,8 @@ pub(super) async fn shed(
     };
     if is_from_client && handle.is_queued() {
         sleep(LATE_AFTER).await;
-        let (queue, reported) =
-            (queue_name(workload, shard, call), Scope::from_headers(&call.request.headers));
+        let queue = queue_name(workload, shard, call);
+        let reported = Scope::from_headers(&call.request.headers);
         let old_at = queued_at + shed_after(call.deadline - queued_at);
         let mut late = None;
         while handle.is_queued() {

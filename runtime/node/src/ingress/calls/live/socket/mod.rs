@@ -70,7 +70,8 @@ pub(crate) async fn serve(
     mut subscription: Subscription,
     first: Option<Message>,
 ) {
-    let (request, socket) = (Arc::clone(&subscription.request), subscription.select_socket());
+    let request = Arc::clone(&subscription.request);
+    let socket = subscription.select_socket();
     request.server.subscriptions.sockets().insert(socket);
     let open = OpenSocketGuard(Arc::clone(&request.server), socket);
     let (read_half, write_half) = tokio::io::split(io);
