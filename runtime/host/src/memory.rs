@@ -67,7 +67,7 @@ struct GuestMemory {
     stateless_bytes: AtomicU64,
     /// The initial memory that `used_bytes` leaves out.
     shared_bytes: AtomicU64,
-    /// How much of that the guests have evidently written, judging by the process's memory.
+    /// The part of `shared_bytes` that guests have written, estimated from the process's memory.
     copied_bytes: AtomicU64,
     /// Locked for the length of an eviction.
     owners: Mutex<Vec<Weak<dyn IdleInstances>>>,

@@ -25,7 +25,7 @@ const GROWTH_MIN: usize = 16;
 /// The most late calls of one object that count for its workload, which one hot object must not overload.
 /// A smaller number would hide the workload's growth before any object's own queue shows it.
 const COUNTED_PER_OBJECT_MAX: usize = GROWTH_MIN - 1;
-/// How long a queue stays overloaded after its last sign of that.
+/// The time for which a queue stays overloaded after it last grew or shed a call.
 pub const OVERLOAD_LINGER: Duration = Duration::from_secs(1);
 
 /// The header with which a gateway's node tells the owner that it refuses requests. It thereby keeps the

@@ -1,7 +1,7 @@
 //! The rule by which holders share a limit, such as workloads the bytes in flight.
 
-/// How many times the free capacity one holder may hold. One holder therefore gets seven eighths of a limit,
-/// and any number of them leave room for a new one.
+/// The largest ratio of a holder's part to the free capacity. One holder therefore gets seven eighths of a
+/// limit, and any number of them leave room for a new one.
 const HELD_PER_FREE_MAX: u64 = 7;
 
 /// Returns whether a holder that has `held` of a resource may take more, while all holders have `used`.

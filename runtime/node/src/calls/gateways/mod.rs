@@ -68,7 +68,7 @@ pub struct Gateway {
     /// Shared by all revisions.
     requests: Arc<Semaphore>,
     objects: Arc<ObjectShares>,
-    /// When a request was last refused for lack of capacity.
+    /// The time of the last refusal for lack of capacity.
     refused_at: Mutex<Option<Instant>>,
     pub in_flight: Arc<InFlightShare>,
     files: OnceCell<FileTable>,
