@@ -19,19 +19,19 @@ const BUFFERED_LENGTH_MAX = 256 * 1024;
 
 /**
  * Creates the component's exports. `answer` takes the request's head, its body as bytes or as an `IncomingBody`, and `waitUntil`.
- * The call lasts until the response body has been written, and the promises passed to `waitUntil` have settled. With `repliesEarly`,
- * a streamed body ends without waiting for them, and unawaited work is treated as on workerd.
+ * The call lasts until the response body has been written, and the promises passed to `waitUntil` have settled. With `isWorker`,
+ * unawaited work is treated as on workerd.
  */
-export function handlerOf(answer, { repliesEarly = false } = {}) {
+export function handlerOf(answer, { isWorker = false } = {}) {
   function serveStreamed(incoming) {
-    const responder = new Responder(repliesEarly, false);
+    const responder = new Responder(isWorker, false);
     const head = headOf(incoming);
     const errorOf = ({ tag }) => new HttpError(400, `the request body is incomplete (${tag})`);
     const length = firstValue(head.headers, "content-length") ?? (head.method === "GET" ? 0 : NaN);
     const consume = (outcome) => http.Request.consumeBody(incoming, outcome);
     return responder.run(answer, head, new IncomingBody(responder.call, incoming, consume, errorOf, Number(length)));
   }
-  const serveBuffered = (request) => new Responder(repliesEarly, true).run(answer, request, request.body);
+  const serveBuffered = (request) => new Responder(isWorker, true).run(answer, request, request.body);
   return {
     handle: async (incoming) => runHousekeeping()?.then(() => serveStreamed(incoming)) ?? serveStreamed(incoming),
     handleBuffered: (request) => runHousekeeping()?.then(() => serveBuffered(request)) ?? serveBuffered(request),
@@ -43,10 +43,10 @@ const addTask = (tasks, task) => void tasks.push(Promise.resolve(task).catch(rep
 
 /** The call of one request. It creates promises only where it has to wait, because they cost more than a simple handler. */
 class Responder {
-  constructor(repliesEarly, isBuffered) {
+  constructor(isWorker, isBuffered) {
     this.call = beginCall();
-    this.call.isStrict = !repliesEarly;
-    this.repliesEarly = repliesEarly;
+    this.call.isStrict = !isWorker;
+    this.isWorker = isWorker;
     this.isBuffered = isBuffered;
     this.tasks = [];
   }
@@ -106,12 +106,12 @@ class Responder {
 
   /** Writes the body, waits for the tasks, and ends the call. */
   async finish(body = undefined) {
-    const { call, tasks, repliesEarly } = this;
+    const { call, tasks, isWorker } = this;
     try {
       // A pending continuation may still add a task.
       if (body === undefined) await whenIdle();
-      else await call.until(body.write(repliesEarly ? [] : tasks).catch((error) => report("the response body failed", error)));
-      for (const task of tasks) await call.until(task, !repliesEarly).catch(reportTaskFailure);
+      else await call.until(body.write().catch((error) => report("the response body failed", error)));
+      for (const task of tasks) await call.until(task, !isWorker).catch(reportTaskFailure);
     } catch {
       // The call has stalled, which `until` has logged.
     } finally {

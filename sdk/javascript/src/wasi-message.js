@@ -149,18 +149,13 @@ export class OutgoingBody {
     return [this.#stream?.[0] ?? null, this.#trailers[0]];
   }
 
-  /**
-   * Writes the content as the host accepts it. Rejects if the content fails.
-   *
-   * @param {Promise<unknown>[]} [tasks] The body ends only after these, including any that are added meanwhile.
-   */
-  async write(tasks = []) {
+  /** Writes the content as the host accepts it. Rejects if the content fails. */
+  async write() {
     const content = this.#content;
     const release = this.#call.defer(() => this.abort());
     try {
       if (content instanceof Uint8Array) await this.#writeChunk(content);
       else await this.#writeSource(content);
-      for (const task of tasks) await task;
       this.#finish({ tag: "ok", val: null });
     } finally {
       release();

@@ -404,6 +404,14 @@ test("serveFetch passes the configuration, and commits the writes of waitUntil",
   assert.equal(await (await fetch(`${node}/w/buffered/key/stored`)).text(), "calm \ufffd");
 });
 
+test("a gateway's waitUntil delays neither a large nor a streamed response", async () => {
+  await run(BINARY, "deploy", join(home, "streaming.wasm"), "--name", "gateway", "--key-from", "none", "--grant", `http:${other}`);
+  for (const init of [{}, { method: "POST", body: "x".repeat(2_000_000) }]) {
+    const text = await (await fetch(`${node}/w/gateway/busy`, init)).text();
+    assert.equal(text.length, init.body?.length ?? 1_000_000);
+  }
+});
+
 let engineDeployed;
 
 /** Calls `deployed/engine.ts`, which the first call deploys. */

@@ -2,6 +2,7 @@
 
 import { encode } from "#engine";
 
+import { owningCall } from "../src/context.js";
 import { HOP_BY_HOP } from "../src/header-pairs.js";
 import { bodyOf } from "./channels.js";
 
@@ -92,7 +93,8 @@ export class Request {
 export class Response {
   static new(headers, contents, trailers) {
     const response = new Response();
-    Object.assign(response, { headers, contents, trailers, status: 200 });
+    const tasksEnded = new Promise((resolve) => owningCall()?.defer(resolve) ?? resolve());
+    Object.assign(response, { headers, contents, trailers, tasksEnded, status: 200 });
     return [response, SENT];
   }
 

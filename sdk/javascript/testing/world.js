@@ -409,6 +409,7 @@ class World {
       };
       const response = yield Promise.race([responding.then(receive), underWay.clock.expiry]);
       // The host waits for the component's tasks.
+      yield Promise.race([responding.then(({ tasksEnded }) => tasksEnded), underWay.clock.expiry]);
       yield nextTask();
       this.hosts.expectAllAnswered();
       how = endOf(response);

@@ -18,6 +18,10 @@ export default serveFetch(async (request: Request, env, context) => {
     context.waitUntil(later);
     return new Response(null, { status: 204 });
   }
+  if (path === "/busy") {
+    context.waitUntil(new Promise((resolve) => setTimeout(resolve, 600_000)));
+    return new Response(request.body ?? "x".repeat(1_000_000));
+  }
   if (path === "/stored") return new Response(bucket("").getText(HALF));
   if (path === "/header") return new SdkResponse("", { headers: { [HALF]: "" } });
   if (path === "/failing") {

@@ -62,5 +62,5 @@ export function serveWorker(worker) {
       scope.noteResponse();
     }
   }
-  return handlerOf(respond, { repliesEarly: true });
+  return handlerOf(respond, { isWorker: true });
 }
