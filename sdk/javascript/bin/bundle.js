@@ -21,6 +21,7 @@ import { readTextFile, textFiles } from "./text-files.js";
 import { wasmFiles } from "./wasm-files.js";
 import { withoutDom } from "./without-dom.js";
 import { wranglerBundling } from "./wrangler/bundling.js";
+import { withoutNeedlessNames } from "./wrangler/kept-names.js";
 
 const HTTP = "wasi:http/types@0.3.0";
 /** This package, whose own packages are those of each handler. */
@@ -134,7 +135,7 @@ export async function survey(handler, minify, isFetch = undefined) {
     const common = isHttp && (await bundleWith({ project, isScan: true, plugins: [withoutPolyfills, ...WITHIN_COMMON, ...shared] }));
     const isCommon = common && common.imports.every((one) => COMMON.includes(one));
     const plugins = [...(isCommon ? WITHIN_COMMON : [interfaces(isAsync ? undefined : withoutWasi3)]), ...shared];
-    const { script, map, imports } = await bundleWith({ project, minify: minify && !isDescription, plugins });
+    const { script, map, imports } = await bundleWith({ project, minify: minify && !isDescription, keepNames: Boolean(wrangler), plugins });
     return { script: isDescription ? tolerant(script) : script, places: placesOf(JSON.parse(map), project, SDK), imports, exported };
   }
   return { notes: [...notes], bundle, code, hasClass, migrations, isFetch: Boolean(isFetch), sources: sourceFiles(plain.inputs) };
@@ -212,7 +213,7 @@ function generated({ entry, globals, isAsync, isHttp, isBuffered }) {
   };
 }
 
-async function bundleWith({ project, minify = false, isScan = false, define, plugins }) {
+async function bundleWith({ project, minify = false, keepNames = false, isScan = false, define, plugins }) {
   const { outputFiles, metafile } = await build({
     entryPoints: [`${GENERATED}:main`],
     bundle: true,
@@ -221,6 +222,7 @@ async function bundleWith({ project, minify = false, isScan = false, define, plu
     // QuickJS would trap on `import()` of a module that is not bundled. As a `require`, it rejects.
     supported: { "dynamic-import": false },
     minify,
+    keepNames,
     write: false,
     // Nothing is written there: the map names sources from it.
     outfile: join(project, "bundle.js"),
@@ -238,7 +240,7 @@ async function bundleWith({ project, minify = false, isScan = false, define, plu
   if (process.env.SHARDLOOM_PROJECT) refuseStrangers(project, Object.keys(metafile.inputs));
   const [script, map] = outputFiles.map((file) => file.text).reverse();
   return {
-    script,
+    script: keepNames ? withoutNeedlessNames(script) : script,
     map,
     // esbuild also lists an optional package that is not installed. Loading it throws, as in Node.js.
     imports: [...new Set(outputs.flatMap((output) => output.imports).map((one) => one.path))].filter((path) => /^(wasi|shardloom):/.test(path)),

@@ -7,8 +7,8 @@ const SWITCHES = {
 };
 
 /** Flags that ask for behavior that the SDK always has. */
-const ALWAYS_ON = `enable_ctx_exports enhanced_error_serialization formdata_parser_supports_files global_fetch_strictly_public nodejs_als
-  nodejs_compat nodejs_compat_populate_process_env nodejs_compat_v2 rpc streams_enable_constructors
+const ALWAYS_ON = `enable_ctx_exports enhanced_error_serialization formdata_parser_supports_files global_fetch_strictly_public global_navigator
+  nodejs_als nodejs_compat nodejs_compat_populate_process_env nodejs_compat_v2 rpc streams_enable_constructors
   transformstream_enable_standard_constructor url_standard web_socket_auto_reply_to_close`.split(/\s+/);
 
 /** @param {import("./config-file.js").Table} config */

@@ -16,6 +16,8 @@ const GLOBALS = {
   WebSocketPair,
   WebSocketRequestResponsePair,
   HTMLRewriter: unsupportedFunction("HTMLRewriter"),
+  // Libraries such as Hono select their code for Workers by this name.
+  navigator: Object.freeze({ userAgent: "Cloudflare-Workers", hardwareConcurrency: 1, language: "en", languages: Object.freeze(["en"]) }),
   Response: new Proxy(Response, {
     construct: (Class, args, Subclass) => (args[1]?.webSocket ? upgradeResponse(args[1]) : Reflect.construct(Class, args, Subclass)),
   }),
