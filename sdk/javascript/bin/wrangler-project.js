@@ -1,26 +1,24 @@
 #!/usr/bin/env node
 // Translates a Wrangler project to a gateway project in the working directory. `shardloom build` runs this.
+//
+// CLOUDFLARE_ENV selects the environment. `--no-build` skips the command in the field `build`.
 
 /// <reference types="node" />
 
-import { existsSync, mkdirSync, readFileSync, realpathSync, writeFileSync } from "node:fs";
-import { dirname } from "node:path";
+import { realpathSync } from "node:fs";
+import { parseArgs } from "node:util";
 
-import { checkEnvironment } from "./wrangler/environment.js";
+import { writeProject } from "./wrangler/output.js";
 import { generateProject } from "./wrangler/project.js";
 
 try {
-  const [directory, flagConfig = "{}", ...extra] = process.argv.slice(2);
-  if (directory === undefined || extra.length > 0) throw new Error("usage: wrangler-project.js DIRECTORY [CONFIG_JSON]");
-  checkEnvironment(directory);
-  const { files, notes } = generateProject(realpathSync(directory), process.cwd(), JSON.parse(flagConfig));
-  for (const note of notes) console.error(`note: ${note}`);
-  for (const [path, text] of Object.entries(files)) {
-    // A newer file would cause a rebuild.
-    if (existsSync(path) && readFileSync(path, "utf8") === text) continue;
-    mkdirSync(dirname(path), { recursive: true });
-    writeFileSync(path, text);
-  }
+  const { values, positionals } = parseArgs({ allowPositionals: true, options: { "no-build": { type: "boolean" } } });
+  const [directory, flagConfig = "{}", ...extra] = positionals;
+  if (directory === undefined || extra.length > 0) throw new Error("usage: wrangler-project.js DIRECTORY [CONFIG_JSON] [--no-build]");
+  const options = { flagConfig: JSON.parse(flagConfig), variables: process.env, skipsBuild: values["no-build"] };
+  const project = generateProject(realpathSync(directory), process.cwd(), options);
+  for (const note of project.notes) console.error(`note: ${note}`);
+  writeProject(process.cwd(), project);
 } catch (error) {
   console.error(/** @type {Error} */ (error).message);
   process.exitCode = 1;

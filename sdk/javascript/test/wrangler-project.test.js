@@ -2,15 +2,20 @@
 
 import assert from "node:assert/strict";
 import { spawnSync } from "node:child_process";
-import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { chmodSync, existsSync, mkdirSync, mkdtempSync, readFileSync, readdirSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { dirname, join } from "node:path";
 import { after, test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { runInNewContext } from "node:vm";
 
+import { transformSync } from "esbuild";
 import { parse, stringify } from "smol-toml";
 
+import { readIgnoreFile } from "../bin/wrangler/ignore-file.js";
+import { withoutNeedlessNames } from "../bin/wrangler/kept-names.js";
 import { generateProject } from "../bin/wrangler/project.js";
+import { randomOf } from "./random.js";
 
 const SCRATCH = mkdtempSync(join(tmpdir(), "shardloom-wrangler-"));
 after(() => rmSync(SCRATCH, { recursive: true }));
@@ -18,6 +23,38 @@ after(() => rmSync(SCRATCH, { recursive: true }));
 const WORKER = 'import { DurableObject } from "cloudflare:workers"; export class Room extends DurableObject {} export default { fetch() {} };';
 const withClass = (name) => ({ durable_objects: { bindings: [{ name: "ROOMS", class_name: name }] }, migrations: [{ tag: "v1", new_sqlite_classes: [name] }] });
 const CONFIG = { name: "chat", main: "src/worker.js", compatibility_date: "2026-01-01", vars: { TITLE: "Café", SIZES: [1] }, ...withClass("Room") };
+
+/** Returns the files of a project that Cloudflare's Vite plugin has built. */
+function viteOutput(fields) {
+  const generated = {
+    ...CONFIG,
+    configPath: "/chat/wrangler.jsonc",
+    userConfigPath: "/chat/wrangler.jsonc",
+    topLevelName: "chat",
+    definedEnvironments: ["staging"],
+    legacy_env: true,
+    main: "index.js",
+    no_bundle: true,
+    rules: [{ type: "ESModule", globs: ["**/*.js", "**/*.mjs"] }],
+    assets: { directory: "../client" },
+    jsx_factory: "React.createElement",
+    jsx_fragment: "React.Fragment",
+    triggers: {},
+    queues: { producers: [], consumers: [] },
+    logfwdr: { bindings: [] },
+    python_modules: { exclude: ["**/*.pyc"] },
+    dev: { ip: "localhost" },
+    ...fields,
+  };
+  return {
+    "vite.config.ts": 'import { cloudflare } from "@cloudflare/vite-plugin";',
+    ".wrangler/deploy/config.json": JSON.stringify({ configPath: "../../dist/chat/wrangler.json", auxiliaryWorkers: [] }),
+    "dist/chat/wrangler.json": JSON.stringify(generated),
+    "dist/chat/index.js": WORKER,
+    "dist/client/index.html": "",
+    "dist/client/.assetsignore": "wrangler.json\n.dev.vars\n",
+  };
+}
 
 class Project {
   root = mkdtempSync(join(SCRATCH, "my project-"));
@@ -37,15 +74,26 @@ class Project {
   }
 
   generate(flagConfig) {
-    return generateProject(this.root, this.output, flagConfig);
+    return generateProject(this.root, this.output, { flagConfig, variables: this.env });
+  }
+
+  select(environment) {
+    this.env.CLOUDFLARE_ENV = environment;
+    return this;
+  }
+
+  /** Returns the Worker's project file with the manifest's fields, and the notes. */
+  worker() {
+    const { files, notes } = this.generate();
+    return { ...parse(files["shardloom.toml"]), ...JSON.parse(files["cloudflare-manifest.json"]), handler: files["handler.js"], notes: notes.join("\n") };
   }
 
   #run(script, ...args) {
     return spawnSync(process.execPath, [fileURLToPath(new URL(`../bin/${script}`, import.meta.url)), ...args], { cwd: this.output, env: this.env, encoding: "utf8" });
   }
 
-  translate() {
-    return this.#run("wrangler-project.js", this.root);
+  translate(...flags) {
+    return this.#run("wrangler-project.js", this.root, ...flags);
   }
 
   buildObjects() {
@@ -117,7 +165,12 @@ test("mistakes and unsupported fields fail by name", () => {
     [/ROOMS is the name of several/, { vars: { ROOMS: "3" } }],
     [/dist does not exist/, { assets: { directory: "dist" } }],
     [/admin.index.html would be served without the Worker/, { assets: { directory: "dist", run_worker_first: ["/admin"] } }, site],
-    [/\.assetsignore is not supported/, { assets: { directory: "dist" } }, { "dist/.assetsignore": "secret.txt" }],
+    [/_headers is not supported/, { assets: { directory: "dist" } }, { "dist/_headers": "", "dist/.assetsignore": "_headers" }],
+    [/\.assetsignore: \[z-a\] is not a valid pattern/, { assets: { directory: "dist" } }, { "dist/.assetsignore": "[z-a]" }],
+    [/build.command `exit 3` failed with exit code 3/, { build: { command: "exit 3" } }],
+    [/build.cwd is .*web, which is not a directory/, { build: { command: "true", cwd: "web" } }],
+    [/build.upload is not supported/, { build: { upload: { format: "modules" } } }],
+    [/no_bundle must be true or false/, { no_bundle: "true" }],
   ];
   for (const [message, fields, files] of cases) assert.throws(() => new Project(fields, files).generate(), message);
 });
@@ -128,16 +181,42 @@ test("fields and files without an effect get a note", () => {
   assert.match(notes.join("\n"), /\.dev\.vars.*observability.*routes.*FILES will throw.*about.html/s);
 });
 
-test("the selection of another configuration is reported", () => {
-  const project = new Project({}, { ".wrangler/deploy/config.json": "{}" });
-  assert.match(project.translate().stderr, /deploy.config.json is not read/);
-  project.env.CLOUDFLARE_ENV = "staging";
-  const { status, stderr } = project.translate();
-  assert.equal(status, 1);
-  assert.match(stderr, /CLOUDFLARE_ENV selects staging/);
+test("an environment inherits settings, but no variables or bindings", () => {
+  const staging = { vars: { STAGE: "1" }, durable_objects: { bindings: [{ name: "HALLS", class_name: "Room", script_name: "chat-staging" }] }, alias: { a: "b" } };
+  const env = { staging, live: { name: "talk", limits: { cpu_ms: 9 } } };
+  const project = new Project({ env, limits: { cpu_ms: 7 }, define: { A: "1" }, alias: { c: "d" }, kv_namespaces: [{ binding: "CACHE" }] });
+  const summary = ({ name, deploy, namespaces, classes, define, alias }) => [name, deploy.limits.deadline_ms, { ...deploy.config }, namespaces, classes, define, alias];
+  assert.deepEqual(summary(project.select("staging").worker()), ["chat-staging", 7, { STAGE: "1" }, { HALLS: "Room" }, ["Room"], {}, { c: "d" }]);
+  assert.deepEqual(summary(project.select("live").worker()), ["talk", 9, {}, {}, ["Room"], {}, { c: "d" }]);
+  assert.match(project.worker().notes, /env.live does not inherit .*kv_namespaces, define, durable_objects, vars/);
+  assert.throws(() => project.select("stagign").generate(), /env.stagign is missing: .* one of staging, live/);
+  assert.throws(() => new Project({ env, trigers: 1 }).select("live").generate(), /\(environment live\): trigers is not supported/);
 });
 
-test("an environment that is selected in a file fails the build", () => {
+test("the name in shardloom.toml gets the environment's suffix", () => {
+  const project = new Project({ env: { Pre_Prod: {} } }, { "shardloom.toml": 'name = "talk"' });
+  assert.equal(project.worker().name, "talk");
+  assert.equal(project.select("Pre_Prod").worker().workload, "talk-pre-prod-objects");
+});
+
+test("bindings that are only under env need a selection", () => {
+  const { durable_objects } = CONFIG;
+  const project = new Project({ durable_objects: undefined, env: { staging: { durable_objects }, docs: {}, live: { durable_objects } } });
+  assert.throws(() => project.generate(), /durable_objects is only under env: set CLOUDFLARE_ENV to one of staging, live$/);
+  assert.deepEqual(project.select("live").worker().namespaces, { ROOMS: "Room" });
+  assert.deepEqual(project.select("").worker().namespaces, {});
+});
+
+test("the components of another environment are removed", () => {
+  const project = new Project({}, { ".shardloom/wrangler/chat.wasm": "", ".shardloom/wrangler/objects/chat-objects.wasm": "" });
+  const components = () => readdirSync(project.output, { recursive: true }).filter((name) => name.endsWith(".wasm"));
+  project.translate();
+  assert.equal(components().length, 2);
+  assert.doesNotMatch(project.select("staging").translate().stderr, /name has changed/);
+  assert.deepEqual(components(), []);
+});
+
+test("a file can select the environment", () => {
   const contents = [
     "CLOUDFLARE_ENV=staging",
     '\ufeffCLOUDFLARE_ENV="staging"\r\n',
@@ -148,14 +227,97 @@ test("an environment that is selected in a file fails the build", () => {
   ];
   for (const file of [".env", ".env.local"]) {
     for (const content of contents) {
-      const { status, stderr } = new Project({}, { [file]: content }).translate();
-      assert.equal(status, 1, `${content}`);
-      assert.ok(stderr.startsWith(`CLOUDFLARE_ENV in ${file} selects staging,`), stderr);
+      assert.equal(new Project({}, { [file]: content }).worker().name, "chat-staging", `${content}`);
     }
   }
   assert.match(new Project({}, { ".env": Buffer.from("CITY=Köln", "latin1") }).translate().stderr, /\.env is not valid UTF-8/);
   const unselected = [{ ".env": "# CLOUDFLARE_ENV=staging\n" }, { ".env/pyvenv.cfg": "" }, { ".env": contents[0], ".env.local": "CLOUDFLARE_ENV=\n" }];
-  for (const files of unselected) assert.equal(new Project({}, files).translate().status, 0);
+  for (const files of unselected) assert.equal(new Project({}, files).worker().name, "chat");
+  assert.equal(new Project({}, { ".env": contents[0] }).select("live").worker().name, "chat-live");
+});
+
+test("the custom build runs first, with Wrangler's directory and variables", () => {
+  const script = '#!/bin/sh\necho building; printf "%s|" "$WRANGLER_COMMAND" "$URL" "$KEY" "$PRICE" > built.js';
+  const dotenv = "HOST=a\nURL=http://${HOST}:${PORT_NUMBER:-80}/ # comment\nKEY='one\n#two'\nPRICE=\\$5";
+  const fields = { main: "web/built.js", env: { staging: { build: { command: "true && compile", cwd: "web", watch_dir: "src" } } } };
+  const project = new Project(fields, { "node_modules/.bin/compile": script, "web/input": "", ".env": dotenv, ".env.staging": "HOST=b" }).select("staging");
+  chmodSync(join(project.root, "node_modules/.bin/compile"), 0o755);
+  assert.match(project.translate("--no-build").stderr, /built.js, which is not a file/);
+  const { status, stdout, stderr } = project.translate();
+  assert.deepEqual([status, stdout], [0, ""], stderr);
+  assert.match(stderr, /^building$/m);
+  assert.equal(readFileSync(join(project.root, "web/built.js"), "utf8"), "deploy|http://b:80/|one\n#two|$5|");
+});
+
+test("the output of the Vite plugin replaces the Wrangler file", () => {
+  const project = new Project({ main: "virtual:entry", assets: {}, env: { staging: {} } }, viteOutput({ name: "chat-staging", targetEnvironment: "staging", define: { A: "1" } }));
+  const { name, gateway, handler, define, notes } = project.worker();
+  assert.deepEqual([name, gateway.assets, define], ["chat-staging", "../../dist/client", {}]);
+  assert.match(handler, /"\.\.\/\.\.\/dist\/chat\/index.js"/);
+  assert.match(notes, /^using dist.chat.wrangler.json .*\nwith no_bundle, .*: define$/);
+  assert.equal(project.select("staging").worker().name, name);
+  project.write({ env: { staging: {} } }, viteOutput());
+  assert.throws(() => project.generate(), /was built for the top-level environment, but staging is selected/);
+});
+
+test("a Vite project must be built", () => {
+  const { "vite.config.ts": viteConfig, ".wrangler/deploy/config.json": redirect } = viteOutput();
+  const unbuilt = { "vite.config.ts": viteConfig };
+  assert.throws(() => new Project({}, unbuilt).generate(), /vite.config.ts uses Cloudflare's Vite plugin.*vite build/);
+  assert.throws(() => new Project({}, { ".wrangler/deploy/config.json": redirect }).generate(), /dist.chat.wrangler.json, which does not exist.*vite build/);
+  assert.doesNotThrow(() => new Project({}, { "vite.config.ts": `  // ${viteConfig}` }).generate());
+  const staged = Object.fromEntries(Object.entries(viteOutput()).map(([name, text]) => [`staged/${name}`, text]));
+  assert.match(new Project({ build: { command: "cp -R staged/. ." } }, { ...unbuilt, ...staged }).worker().handler, /dist.chat.index.js/);
+});
+
+test("prebuilt code builds with its chunks, optional modules and polyfills", () => {
+  const source = `import { EmailMessage } from "cloudflare:email"; import text from "./assets/a.txt"; import { one } from "./assets/chunk.js";
+    const { getBuiltinModule: get } = globalThis["process"];
+    if ([text, one, typeof EmailMessage, typeof get("node:process").nextTick].join() !== "a,1,function,function") throw new Error("wrong value");`;
+  const chunks = { "dist/chat/assets/a.txt": "a", "dist/chat/assets/chunk.js": 'export const one = process.getBuiltinModule("node:path").sep.length;' };
+  const { status, stderr } = new Project({}, { ...viteOutput(), "dist/chat/index.js": WORKER + source, ...chunks }).buildObjects();
+  assert.equal(status, 0, stderr);
+});
+
+test("ignored assets are left out of a copy", () => {
+  const site = { "dist/index.html": "", "dist/js/app.js": "", "dist/js/app.js.MAP": "", "dist/server/key": "", "dist/.hidden": "" };
+  const project = new Project({ assets: { directory: "dist", run_worker_first: ["/server/*"] } }, { ...site, "dist/.assetsignore": "\ufeff*.map \r\n# js\r\n/server/\r\n" });
+  const copy = join(project.output, "assets");
+  assert.equal(project.translate().status, 0);
+  assert.equal(project.worker().gateway.assets, "assets");
+  assert.deepEqual(readdirSync(copy, { recursive: true }).sort(), ["index.html", "js", "js/app.js"]);
+  project.write({ assets: { directory: "dist" } }, { "dist/.assetsignore": "wrangler.json" });
+  project.translate();
+  assert.deepEqual([project.worker().gateway.assets, existsSync(copy)], ["../../dist", false]);
+});
+
+test("generated ignore files match as in Git", () => {
+  const names = ["a", "b", "ab", "a.b", "#a", "a*"];
+  const paths = names.flatMap((one) => [`${one}.x`, ...names.flatMap((two) => [`${one}/${two}.x`, `${one}/${two}/a`, `${one}/${two}/b/b`])]);
+  const { root } = new Project({}, Object.fromEntries(paths.map((path) => [path, ""])));
+  const git = (args, input) => spawnSync("git", ["-c", "core.excludesFile=", ...args], { cwd: root, input, encoding: "utf8" }).stdout;
+  git(["init"]);
+  const { pick } = randomOf(1);
+  const segment = () => pick([...names, "*", "**", "?", "*.x", "a?b", "[ab]", "[!a]*", "[a-c].x", "\\#a", "a\\*"]);
+  const line = () => pick(["", "", "!"]) + pick(["", "/"]) + Array.from({ length: pick([1, 1, 2, 3]) }, segment).join("/") + pick(["", "", "/", " "]);
+  for (let round = 0; round < 60; round++) {
+    const text = Array.from({ length: 4 }, line).join("\n");
+    writeFileSync(join(root, ".gitignore"), text);
+    const isIgnored = readIgnoreFile(join(root, ".gitignore"));
+    const ignored = paths.filter((path) => path.split("/").some((_, index, parts) => isIgnored(parts.slice(0, index + 1).join("/"), index < parts.length - 1)));
+    assert.deepEqual(ignored, git(["check-ignore", "--stdin"], paths.join("\n")).split("\n").filter(Boolean), text);
+  }
+});
+
+test("only renamed functions have their names redefined", () => {
+  const source = `function declared() {} function renamed() {} const arrow = () => '__name(arrow, "arrow")', object = { key: async () => {}, "a-b": () => {} };
+    let assigned; assigned ??= function () {}; const [fallback = () => {}] = [], named = function own() {}, { field } = new (class { field = () => {} })();
+    [declared, renamed, arrow, object.key, object["a-b"], assigned, fallback, named, field].map(({ name }) => name).join() + arrow();`;
+  const script = transformSync(source, { keepNames: true }).code.replace(/(?<!")renamed/g, "renamed2");
+  const result = withoutNeedlessNames(script);
+  assert.equal(runInNewContext(result), runInNewContext(source));
+  assert.deepEqual(result.match(/(?<=, ")[\w-]+(?="\)(?!'))/g), ["renamed", "a-b"]);
+  assert.deepEqual(result.replace(/./g, " "), script.replace(/./g, " "));
 });
 
 test("line endings do not change a multi-line string", () => {
@@ -199,11 +361,11 @@ test("a missing class, module or export fails the build", () => {
   assert.match(stderr, /for import "withEnv"/);
 });
 
-test("a project builds with aliases, definitions, text and data", () => {
+test("a project builds with aliases, definitions, JSX, text and data", () => {
   const source = `import page from "./page.html"; import data from "./logo.png"; import one from "aliased";
     if ([page, data.byteLength, one, VERSION, WebSocket.OPEN].join() !== "<p>,3,1,7,1") throw new Error("wrong value");`;
-  const fields = { alias: { aliased: "./one.js" }, define: { VERSION: "7" }, rules: [{ type: "Data", globs: ["**/*.png"] }] };
-  const files = { "src/worker.js": WORKER + source, "src/page.html": "<p>", "src/logo.png": "png", "one.js": "export default 1;" };
+  const fields = { alias: { aliased: "./one.jsx" }, define: { VERSION: "7" }, jsx_factory: "parseInt", jsx_fragment: "1", rules: [{ type: "Data", globs: ["**/*.png"] }] };
+  const files = { "src/worker.js": WORKER + source, "src/page.html": "<p>", "src/logo.png": "png", "one.jsx": "export default <></>;" };
   const { status, stderr } = new Project(fields, files).buildObjects();
   assert.equal(status, 0, stderr);
 });

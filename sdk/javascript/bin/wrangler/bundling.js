@@ -9,13 +9,25 @@ import { fileURLToPath } from "node:url";
 
 import { readTextFile } from "../text-files.js";
 
-/** @import { Manifest } from "shardloom-cloudflare/manifest" */
+/**
+ * @typedef {object} BuildSettings The fields of the manifest that only the build reads.
+ * @property {string | undefined} environment
+ * @property {boolean} isPrebuilt Whether `main` already contains its packages.
+ * @property {string | undefined} jsxFactory
+ * @property {string | undefined} jsxFragment
+ */
+/** @typedef {import("shardloom-cloudflare/manifest").Manifest & BuildSettings} Manifest */
 
 /** Marks a directory as generated. */
 export const MANIFEST_FILE = "cloudflare-manifest.json";
 
-const SOURCES = fileURLToPath(new URL("../../src/cloudflare/", import.meta.url));
+const SDK = fileURLToPath(new URL("../../", import.meta.url));
+const SOURCES = join(SDK, "src/cloudflare", sep);
 const OPTIONAL_MODULES = ["cloudflare:email", "cloudflare:sockets", "cloudflare:workflows"];
+/** The namespace of the modules that each provide one result of `process.getBuiltinModule`. */
+const BUILTIN = "shardloom-builtin";
+/** A module's name as the argument of any call, because a minifier renames `getBuiltinModule`. */
+const BUILTIN_ARGUMENT = /(?<=(?<!\bimport|\brequire)\(["'`])node:[\w/]+(?=["'`]\))/g;
 
 /** @type {(directory: string) => Manifest | undefined} */
 export function readManifest(directory) {
@@ -29,12 +41,35 @@ function enclosingPackage(directory) {
   return dirname(directory) === directory ? undefined : enclosingPackage(dirname(directory));
 }
 
+/**
+ * Bundles the modules that prebuilt code gets from `process.getBuiltinModule`.
+ *
+ * @param {import("esbuild").PluginBuild} build
+ */
+function provideBuiltinModules({ onResolve, onLoad }) {
+  onLoad({ filter: /\.m?js$/, namespace: "file" }, ({ path, with: attributes }) => {
+    if (attributes.type !== undefined || path.startsWith(SDK) || path.includes(`${sep}node_modules${sep}`)) return undefined;
+    const source = readTextFile(path);
+    if (!source.includes("getBuiltinModule")) return undefined;
+    // Imports are hoisted, and at the end they do not shift any line.
+    return { contents: [source, ...Array.from(new Set(source.match(BUILTIN_ARGUMENT)), (name) => `import "${BUILTIN}:${name}";`)].join("\n") };
+  });
+  onResolve({ filter: new RegExp(`^${BUILTIN}:`) }, ({ path }) => ({ path: path.slice(BUILTIN.length + 1), namespace: BUILTIN }));
+  onLoad({ filter: /./, namespace: BUILTIN }, ({ path }) => ({
+    contents: `import builtin from "${path}"; import { builtinModules } from "./builtin-modules.js"; builtinModules.set("${path}", builtin);`,
+    resolveDir: SOURCES,
+  }));
+}
+
 /** @type {(manifest: Manifest, directory: string) => import("esbuild").Plugin} */
 const plugin = (manifest, directory) => ({
   name: "cloudflare",
-  setup({ initialOptions, onResolve, onLoad, resolve: resolveImport }) {
+  setup(build) {
+    const { initialOptions, onResolve, onLoad, resolve: resolveImport } = build;
     initialOptions.conditions = ["workerd", ...(initialOptions.conditions ?? [])];
     initialOptions.define = { ...initialOptions.define, ...manifest.define };
+    if (manifest.jsxFactory) initialOptions.jsxFactory = manifest.jsxFactory;
+    if (manifest.jsxFragment) initialOptions.jsxFragment = manifest.jsxFragment;
 
     for (const [name, target] of Object.entries(manifest.alias)) {
       onResolve({ filter: /^[^.]/ }, ({ path, kind, pluginData }) => {
@@ -46,7 +81,7 @@ const plugin = (manifest, directory) => ({
     onResolve({ filter: /^shardloom-cloudflare\// }, ({ path }) => ({ path: path.replace("shardloom-cloudflare/", () => SOURCES), sideEffects: true }));
     onResolve({ filter: /^cloudflare:/ }, ({ path, importer }) => {
       if (path === "cloudflare:workers") return { path: join(SOURCES, "modules/workers.js") };
-      const mayBeUnused = manifest.allowsMissing || importer.includes(`${sep}node_modules${sep}`);
+      const mayBeUnused = manifest.allowsMissing || manifest.isPrebuilt || importer.includes(`${sep}node_modules${sep}`);
       if (mayBeUnused && OPTIONAL_MODULES.includes(path)) return { path: join(SOURCES, "modules/missing.js") };
       return { errors: [{ text: `Shardloom does not support the module ${path}` }] };
     });
@@ -56,6 +91,7 @@ const plugin = (manifest, directory) => ({
       if (manifest.moduleTypes[extname(path)] === "Text") return { contents: readTextFile(path), loader: "text" };
       return { contents: `export default Uint8Array.fromBase64("${readFileSync(path, "base64")}").buffer;` };
     });
+    if (manifest.isPrebuilt) provideBuiltinModules(build);
   },
 });
 

@@ -14,7 +14,6 @@ const WRANGLER_FILES = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
 
 /** A table of a configuration file. A table or array that is absent reads as empty. */
 export class Table {
-  #file;
   #prefix;
 
   /**
@@ -25,7 +24,7 @@ export class Table {
   constructor(values, file, path) {
     if (typeof values !== "object" || values === null || Array.isArray(values)) throw new Error(`${file}: ${path ?? "the content"} must be a table of fields`);
     this.values = /** @type {Record<string, unknown>} */ (values);
-    this.#file = file;
+    this.file = file;
     this.#prefix = path ? `${path}.` : "";
   }
 
@@ -35,7 +34,7 @@ export class Table {
 
   /** @type {(key: string, problem: string) => Error} */
   error(key, problem) {
-    return new Error(`${this.#file}: ${this.#prefix}${key} ${problem}`);
+    return new Error(`${this.file}: ${this.#prefix}${key} ${problem}`);
   }
 
   /** @param {string[]} supported */
@@ -43,6 +42,12 @@ export class Table {
     const other = this.keys.find((key) => !supported.includes(key));
     if (other !== undefined) throw this.error(other, `is not supported; the supported fields are ${supported.join(", ")}`);
     return this;
+  }
+
+  /** @param {string[]} keys */
+  without(keys) {
+    const entries = Object.entries(this.values).filter(([key]) => !keys.includes(key));
+    return new Table(Object.fromEntries(entries), this.file, this.#prefix.slice(0, -1));
   }
 
   /** @param {string} key */
@@ -74,14 +79,14 @@ export class Table {
 
   /** @param {string} key */
   table(key) {
-    return new Table(this.values[key] ?? {}, this.#file, this.#prefix + key);
+    return new Table(this.values[key] ?? {}, this.file, this.#prefix + key);
   }
 
   /** @param {string} key */
   tables(key) {
     const values = this.values[key] ?? [];
     if (!Array.isArray(values)) throw this.error(key, `must be an array, which TOML writes as [[${this.#prefix}${key}]]`);
-    return values.map((value, index) => new Table(value, this.#file, `${this.#prefix}${key}[${index}]`));
+    return values.map((value, index) => new Table(value, this.file, `${this.#prefix}${key}[${index}]`));
   }
 }
 
@@ -94,18 +99,21 @@ function parseJsonWithComments(text) {
   return value;
 }
 
-/** @param {string} path */
-export function readConfigFile(path) {
-  if (!existsSync(path)) return new Table({}, basename(path));
+/**
+ * @param {string} path
+ * @param {string} label The file's name in errors.
+ */
+export function readConfigFile(path, label = basename(path)) {
+  if (!existsSync(path)) return new Table({}, label);
   // A multi-line string must have the same value in a checkout on Windows.
   const text = readTextFile(path).replaceAll("\r\n", "\n");
   let values;
   try {
     values = path.endsWith(".toml") ? parseToml(text) : parseJsonWithComments(text);
   } catch (cause) {
-    throw new Error(`${basename(path)}: ${/** @type {Error} */ (cause).message}`, { cause });
+    throw new Error(`${label}: ${/** @type {Error} */ (cause).message}`, { cause });
   }
-  return new Table(values, basename(path));
+  return new Table(values, label);
 }
 
 /** @param {string} directory */

@@ -1,37 +1,52 @@
-// Rejects the selection of a Wrangler environment. Ignoring it would deploy to the top-level one, usually production.
+// Applies one of the environments under `env`, with Wrangler's rules of inheritance.
 
-/// <reference types="node" />
+import { Table } from "./config-file.js";
+import { BINDINGS, isEmpty } from "./fields.js";
 
-import { statSync } from "node:fs";
-import { join } from "node:path";
-import { parseEnv } from "node:util";
+/** An environment inherits every other field that it does not set. Tables are never merged. */
+const NOT_INHERITED = [...BINDINGS, ..."cloudchamber connect containers define durable_objects secrets streaming_tail_consumers tail_consumers unsafe vars".split(" ")];
+/** Wrangler ignores these in an environment. */
+const TOP_LEVEL_ONLY = ["alias", "env"];
 
-import { readTextFile } from "../text-files.js";
+/** @param {Table} config */
+const hasNamespaces = (config) => !isEmpty(config.table("durable_objects").values);
 
-const VARIABLE = "CLOUDFLARE_ENV";
-/** The files from which Wrangler reads its own variables, in order of precedence. */
-const FILES = [".env.local", ".env"];
+/**
+ * Returns the fields of an environment, or the top-level ones if `name` is empty.
+ *
+ * @param {Table} file
+ * @param {string | undefined} name
+ * @param {string[]} notes
+ */
+export function environmentOf(file, name, notes) {
+  const topLevel = file.without(["env"]);
+  if (!name) return topLevel;
+  const environments = file.table("env");
+  const label = `${file.file} (environment ${name})`;
+  const workerName = file.optionalString("name")?.concat(`-${name}`);
+  if (environments.keys.length === 0) {
+    notes.push(`${file.file} has no environments, so ${name} changes only the Worker's name`);
+    return new Table({ ...topLevel.values, name: workerName }, label);
+  }
+  if (!environments.keys.includes(name)) throw environments.error(name, `is missing: set CLOUDFLARE_ENV to one of ${environments.keys.join(", ")}`);
 
-/** @type {(path: string) => string} */
-function readEnvFile(path) {
-  // A Python environment is often a directory with this name.
-  return statSync(path, { throwIfNoEntry: false })?.isFile() ? readTextFile(path) : "";
+  const own = environments.table(name).without(TOP_LEVEL_ONLY);
+  const lost = NOT_INHERITED.filter((field) => !own.keys.includes(field) && topLevel.keys.includes(field) && !isEmpty(topLevel.values[field]));
+  if (lost.length > 0) notes.push(`env.${name} does not inherit these top-level fields: ${lost.join(", ")}`);
+  return new Table({ ...topLevel.without(NOT_INHERITED).values, name: workerName, ...own.values }, label);
 }
 
-/** @param {string} root */
-export function checkEnvironment(root) {
-  let environment = process.env[VARIABLE];
-  let source = VARIABLE;
-  for (const file of FILES) {
-    if (environment !== undefined) break;
-    // Node.js 20 misreads a variable that follows a line of spaces, so each line is parsed alone.
-    const lines = readEnvFile(join(root, file)).split(/[\r\n]/);
-    environment = Object.assign({}, ...lines.map((line) => parseEnv(line.trim())))[VARIABLE];
-    source = `${VARIABLE} in ${file}`;
-  }
-  if (!environment) return;
-  throw new Error(
-    `${source} selects ${environment}, but only the top-level environment is supported. ` +
-      "For a separate copy, first set another `name` in shardloom.toml, and then unset the variable",
-  );
+/**
+ * Checks a build for which no environment is selected. A Worker without its bindings cannot work.
+ *
+ * @param {Table} file
+ * @param {Table} config The fields that will be deployed.
+ * @param {string[]} notes
+ */
+export function checkUnselected(file, config, notes) {
+  const environments = file.table("env");
+  if (environments.keys.length === 0) return;
+  const complete = environments.keys.filter((name) => hasNamespaces(environments.table(name)));
+  if (complete.length > 0 && !hasNamespaces(config)) throw file.error("durable_objects", `is only under env: set CLOUDFLARE_ENV to one of ${complete.join(", ")}`);
+  notes.push(`using the top-level environment; CLOUDFLARE_ENV selects one of ${environments.keys.join(", ")}`);
 }

@@ -3,26 +3,25 @@
 /** @import { Table } from "./config-file.js" */
 
 const TRANSLATED = `$schema name main compatibility_date compatibility_flags durable_objects migrations exports vars assets alias define
-  rules limits`.split(/\s+/);
+  rules limits build no_bundle jsx_factory jsx_fragment`.split(/\s+/);
 
 /** These configure Cloudflare's service or tools, and do not change the program's results. */
-const WITHOUT_EFFECT = `account_id dev keep_vars logpush minify observability placement preview_urls send_metrics upload_source_maps
-  workers_dev`.split(/\s+/);
+const WITHOUT_EFFECT = `account_id compliance_region dependencies_instrumentation dev keep_names keep_vars logpush minify observability
+  placement preserve_file_names preview_urls previews send_metrics upload_source_maps workers_dev`.split(/\s+/);
 
 const SET_HOSTS = "set `hosts` under [deploy] in shardloom.toml";
 const REPLACED = new Map([
   ["route", SET_HOSTS],
   ["routes", SET_HOSTS],
-  ["env", "only the top-level environment is deployed"],
   ["secrets", "set them with `shardloom secrets`"],
 ]);
 
-const BINDINGS = `ai analytics_engine_datasets browser d1_databases dispatch_namespaces hyperdrive images kv_namespaces mtls_certificates
-  pipelines queues r2_buckets ratelimits secrets_store_secrets send_email services vectorize version_metadata vpc_services
-  worker_loaders workflows`.split(/\s+/);
+export const BINDINGS = `agent_memory ai ai_search ai_search_namespaces analytics_engine_datasets artifacts browser d1_databases
+  dispatch_namespaces flagship hyperdrive images kv_namespaces media mtls_certificates pipelines queues r2_buckets ratelimits
+  secrets_store_secrets send_email services stream vectorize version_metadata vpc_networks vpc_services worker_loaders workflows`.split(/\s+/);
 
 /** @type {(value: unknown) => boolean} */
-const isEmpty = (value) => typeof value === "object" && Object.values(value ?? {}).every(isEmpty);
+export const isEmpty = (value) => typeof value === "object" && Object.values(value ?? {}).every(isEmpty);
 
 /** @type {(config: Table, field: string) => string[]} */
 function bindingNames(config, field) {

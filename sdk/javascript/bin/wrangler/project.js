@@ -8,19 +8,20 @@ import { join, relative, resolve, sep } from "node:path";
 import { stringify } from "smol-toml";
 
 import { parseVariable } from "../../src/cloudflare/variable.js";
-import { assetsOf } from "./assets.js";
+import { ASSETS_COPY, assetsOf } from "./assets.js";
 import { MANIFEST_FILE, readManifest } from "./bundling.js";
 import { classesOf } from "./classes.js";
 import { compatibilityOf } from "./compatibility.js";
-import { readConfigFile, readWranglerFile } from "./config-file.js";
+import { readConfigFile } from "./config-file.js";
 import { deployOptionsOf } from "./deploy-options.js";
+import { effectiveConfig } from "./effective-config.js";
 import { checkFields } from "./fields.js";
 
 /** @import { Table } from "./config-file.js" */
 
 const WARNING = "Generated from the Wrangler file. The next build overwrites any changes.";
-/** Frameworks write this file to make Wrangler deploy their generated configuration. */
-const REDIRECT_FILE = ".wrangler/deploy/config.json";
+/** The bundler needs no rule to follow an import of code, and it explains why it rejects WebAssembly. */
+const CODE_RULES = ["ESModule", "CommonJS", "CompiledWasm"];
 
 /** @type {(from: string, to: string) => string} */
 const relativePath = (from, to) => `./${relative(from, to).replaceAll(sep, "/")}`.replace(/^\.\/(?=\.\.)/, "");
@@ -31,17 +32,20 @@ const projectFile = (project) => `# ${WARNING}\n${stringify({ language: "javascr
 /** @param {string[]} lines */
 const handlerFile = (lines) => [`// ${WARNING}`, 'import "shardloom-cloudflare/globals.js";', ...lines, ""].join("\n");
 
-/** @param {Table} table */
-function nameOf(table) {
-  const name = table.string("name");
+/** @type {(config: Table, overrides: Table, environment: string | undefined) => string} */
+function nameOf(config, overrides, environment) {
+  const table = overrides.keys.includes("name") ? overrides : config;
+  // Without a suffix, all environments would replace each other, and share their objects.
+  const suffix = table === overrides && environment ? `-${environment.toLowerCase().replace(/[^a-z0-9]/g, "-")}` : "";
+  const name = table.string("name") + suffix;
   // A project's name has at most 64 characters, including the suffix `-objects`.
   if (/^[a-z][a-z0-9-]{0,55}$/.test(name)) return name;
-  throw table.error("name", "must start with a letter, and have up to 56 lowercase letters, digits and hyphens: set another `name` in shardloom.toml");
+  throw table.error("name", `must start with a letter, and have up to 56 lowercase letters, digits and hyphens, unlike ${name}: set another \`name\` in shardloom.toml`);
 }
 
-/** @type {(config: Table, root: string) => string} */
-function mainOf(config, root) {
-  const main = resolve(root, config.string("main").replaceAll("\\", "/"));
+/** @type {(config: Table, base: string) => string} */
+function mainOf(config, base) {
+  const main = resolve(base, config.string("main").replaceAll("\\", "/"));
   if (!statSync(main, { throwIfNoEntry: false })?.isFile()) throw config.error("main", `is ${main}, which is not a file`);
   if (!/\.[cm]?[jt]sx?$/.test(main)) throw config.error("main", "is supported only as JavaScript or TypeScript");
   return main;
@@ -53,6 +57,7 @@ function moduleTypesOf(config) {
   const types = { ".html": "Text", ".bin": "Data" };
   for (const rule of config.tables("rules").reverse()) {
     const type = rule.only(["type", "globs", "fallthrough"]).string("type");
+    if (CODE_RULES.includes(type)) continue;
     if (type !== "Text" && type !== "Data") throw rule.error("type", `"${type}" is not supported`);
     for (const glob of rule.strings("globs")) {
       const extension = /^(?:\*\*\/)?\*(\.\w+)$/.exec(glob)?.[1];
@@ -64,36 +69,65 @@ function moduleTypesOf(config) {
 }
 
 /**
- * Returns the text of each file by its path in `output`, and notes for the user.
+ * @param {Table} config
+ * @param {string[]} notes
+ */
+function bundlingOf(config, notes) {
+  const isPrebuilt = config.values.no_bundle ?? false;
+  if (typeof isPrebuilt !== "boolean") throw config.error("no_bundle", "must be true or false");
+  const unused = isPrebuilt ? ["alias", "define"].filter((field) => config.table(field).keys.length > 0) : [];
+  if (unused.length > 0) notes.push(`with no_bundle, these Wrangler fields have no effect: ${unused.join(", ")}`);
+  const used = config.without(unused);
+  return {
+    isPrebuilt,
+    alias: used.stringMap("alias"),
+    define: used.stringMap("define"),
+    jsxFactory: used.optionalString("jsx_factory"),
+    jsxFragment: used.optionalString("jsx_fragment"),
+    moduleTypes: moduleTypesOf(used),
+  };
+}
+
+/**
+ * Runs the project's custom build. Returns the input of `writeProject`, with paths relative to `output`,
+ * and notes for the user.
  *
  * @param {string} root The directory of the Wrangler file.
  * @param {string} output
- * @param {Record<string, string>} flagConfig The values of `--config`. They are only checked here; the CLI applies them.
+ * @param {object} [options]
+ * @param {Record<string, string>} [options.flagConfig] The values of `--config`. They are only checked here; the CLI applies them.
+ * @param {import("./dotenv.js").Variables} [options.variables] The environment variables.
+ * @param {boolean} [options.skipsBuild]
  */
-export function generateProject(root, output, flagConfig = {}) {
+export function generateProject(root, output, { flagConfig = {}, variables = {}, skipsBuild = false } = {}) {
   const previous = readManifest(output);
   if (root === output) throw new Error("the generated project would overwrite your files: run `shardloom build` instead");
-  const config = readWranglerFile(root);
   const overrides = readConfigFile(join(root, "shardloom.toml")).only(["name", "deploy", "gateway"]);
-  const name = nameOf(overrides.keys.includes("name") ? overrides : config);
+  /** @type {string[]} */
+  const notes = [];
+  const hasOwnAssets = overrides.table("gateway").keys.includes("assets");
+  const { config, directory: base, environment } = effectiveConfig(root, { variables, skipsBuild, hasOwnAssets, notes });
+  const name = nameOf(config, overrides, environment);
   const workload = `${name}-objects`;
-  const notes = [".dev.vars", ".env"].filter((file) => existsSync(join(root, file))).map((file) => `secrets in ${file} are not read: set them on ${name} with \`shardloom secrets\``);
-  if (existsSync(join(root, REDIRECT_FILE))) notes.push(`${REDIRECT_FILE} is not read, so the configuration that it points to has no effect`);
-  if (previous && previous.workload !== workload) notes.push(`the name has changed, so ${workload} does not have the objects of ${previous.workload}`);
+  const secretFiles = [".dev.vars", ".env"].filter((file) => existsSync(join(root, file)));
+  for (const file of secretFiles) notes.push(`secrets in ${file} are not deployed: set them on ${name} with \`shardloom secrets\``);
+  const isRenamed = previous && previous.environment === environment && previous.workload !== workload;
+  if (isRenamed) notes.push(`the name has changed, so ${workload} does not have the objects of ${previous.workload}`);
 
   const allowsMissing = overrides.table("deploy").values.allow_missing_imports === true;
   const missingBindings = checkFields(config, { allowsMissing, notes });
-  const main = mainOf(config, root);
+  const main = mainOf(config, base);
   const { classes, deleted, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
-  const assets = assetsOf(config, overrides.table("gateway"), { root, notes });
+  const assets = assetsOf(config, overrides.table("gateway"), { root, base, notes });
   const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted]);
   const settings = { ...options.gateway.config, ...flagConfig };
   for (const [key, type] of Object.entries(options.varTypes)) parseVariable(key, type, settings[key] ?? "");
   const names = [settings, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
   const repeated = names.find((name, index) => names.indexOf(name) !== index);
   if (repeated !== undefined) throw new Error(`${repeated} is the name of several variables or bindings: check the Wrangler file, shardloom.toml and --config`);
-  /** @type {Omit<import("shardloom-cloudflare/manifest").Manifest, "directory">} */
+  /** @type {Omit<import("./bundling.js").Manifest, "directory">} */
   const manifest = {
+    environment,
     workload,
     classes,
     namespaces,
@@ -103,15 +137,15 @@ export function generateProject(root, output, flagConfig = {}) {
     allowsMissing,
     missingBindings,
     compatibility: compatibilityOf(config),
-    alias: config.stringMap("alias"),
-    define: config.stringMap("define"),
-    moduleTypes: moduleTypesOf(config),
+    ...bundlingOf(config, notes),
   };
   /** @param {string} directory */
   const manifestFile = (directory) => `${JSON.stringify({ directory: relativePath(directory, root), ...manifest }, null, 2)}\n`;
 
   const objects = join(output, "objects");
-  const gateway = { assets: assets && relativePath(output, assets.directory), fallback: assets?.fallback, workloads: classes.length > 0 ? ["objects"] : [] };
+  const assetsToCopy = assets?.hasIgnored ? assets : undefined;
+  const served = assetsToCopy ? ASSETS_COPY : assets && relativePath(output, assets.directory);
+  const gateway = { assets: served, fallback: assets?.fallback, workloads: classes.length > 0 ? ["objects"] : [] };
   // Both workloads bundle `fetch` even if only one uses it, because a node rejects an HTTP grant without that import.
   const fetchLines = overrides.table("deploy").strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : [];
   const files = {
@@ -132,5 +166,5 @@ export function generateProject(root, output, flagConfig = {}) {
       `export const handler = serveObjects({ ${classes.join(", ")} });`,
     ]),
   };
-  return { files, notes };
+  return { files, components: [`${name}.wasm`, `objects/${workload}.wasm`], assetsToCopy, notes };
 }
