@@ -87,6 +87,7 @@ async function overload(site) {
     "One object": () => direct("hot"),
     "500 objects": (index) => direct(`many-${index % 500}`),
     "One object behind a gateway": () => timed(site.worker, `/compute/hot?with=${ROUNDS}`),
+    "A gateway's own handler": () => timed(site.worker, `/render?with=${ROUNDS}`),
   };
   const quiet = () => timed(site.api, "/v1/call/quiet/a?method=add", "[]");
   const latencies = async (send, rate, durationMs) => Promise.all(await openLoop(send, rate, durationMs));

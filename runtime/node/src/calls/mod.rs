@@ -19,6 +19,7 @@
 //! receiving node, outside this path.
 
 pub mod cancel_handle;
+mod cpu_queue;
 pub mod failure_codes;
 pub mod follow_up;
 pub mod gateways;

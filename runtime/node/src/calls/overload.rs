@@ -10,10 +10,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
+
+use crate::problem::{Code, Problem};
 
 /// The wait after which a call is late, and the interval at which it then checks its queues.
-pub const LATE_AFTER: Duration = Duration::from_millis(250);
+const LATE_AFTER: Duration = Duration::from_millis(250);
 /// The wait after which an overloaded queue sheds a call, for each minute of the call's timeout.
 const SHED_AFTER_MIN: Duration = Duration::from_secs(1);
 /// The interval at which a queue's length is compared.
@@ -42,11 +44,17 @@ pub enum Scope {
 }
 
 impl Scope {
-    pub fn name(self) -> &'static str {
+    fn name(self) -> &'static str {
         match self {
             Scope::Object => "object",
             Scope::Workload => "workload",
         }
+    }
+
+    /// Returns the error for a call that this queue has shed.
+    pub fn refusal(self) -> Problem {
+        let message = format!("calls to this {} arrive faster than they finish", self.name());
+        Problem { limit: Some("queue_age"), ..Problem::new(Code::Overloaded, message) }
     }
 
     pub fn header(self) -> (String, String) {
@@ -59,9 +67,15 @@ impl Scope {
     }
 }
 
-/// Returns the wait after which a call with this timeout may be shed.
-pub fn shed_after(timeout: Duration) -> Duration {
-    SHED_AFTER_MIN.max(timeout / 60)
+/// A call that waits in a queue.
+pub struct QueuedCall<'a> {
+    pub workload: &'a str,
+    /// The name of the queue within the workload.
+    pub object: &'a str,
+    /// The queue that the call's gateway has found to be overloaded.
+    pub reported: Option<Scope>,
+    pub queued_at: Instant,
+    pub deadline: Instant,
 }
 
 /// The growth of one queue.
@@ -116,15 +130,31 @@ pub struct Overload(Mutex<HashMap<String, WorkloadQueues>>);
 
 /// Counts a call as late until it is dropped.
 #[derive(Debug)]
-pub struct LateCall<'a> {
+struct LateCall<'a> {
     overload: &'a Overload,
     workload: &'a str,
     object: &'a str,
 }
 
 impl Overload {
-    /// `reported` is the queue that the call's gateway has found to be overloaded.
-    pub fn add<'a>(
+    /// Returns the queue that sheds a call, or `None` once the call has left its queue.
+    pub async fn watch(&self, call: QueuedCall<'_>, is_queued: impl Fn() -> bool) -> Option<Scope> {
+        let old_at = call.queued_at + SHED_AFTER_MIN.max((call.deadline - call.queued_at) / 60);
+        let mut late = None;
+        loop {
+            sleep(LATE_AFTER).await;
+            if !is_queued() {
+                return None;
+            }
+            let now = Instant::now();
+            let late = late.get_or_insert_with(|| self.add(call.workload, call.object, call.reported, now));
+            if let Some(scope) = late.check(now >= old_at, now) {
+                return Some(scope);
+            }
+        }
+    }
+
+    fn add<'a>(
         &'a self,
         workload: &'a str,
         object: &'a str,
@@ -156,8 +186,8 @@ impl Overload {
 }
 
 impl LateCall<'_> {
-    /// Returns the queue that sheds the call, if any. `is_old` says whether it has waited for [`shed_after`].
-    pub fn check(&self, is_old: bool, now: Instant) -> Option<Scope> {
+    /// Returns the queue that sheds the call, if any. `is_old` says whether it has waited long enough.
+    fn check(&self, is_old: bool, now: Instant) -> Option<Scope> {
         let mut workloads = self.overload.0.lock();
         let queues = workloads.get_mut(self.workload)?;
         if queues.objects.get_mut(self.object)?.1.sheds(is_old, now) {

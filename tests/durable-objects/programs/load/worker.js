@@ -9,6 +9,12 @@ const KEEP_ALIVE_MS = 3_600_000;
 /** Just within the time that a flush covers. */
 const DEBOUNCE_MS = 9000;
 
+function compute(rounds) {
+  let hash = 0;
+  for (let round = Number(rounds); round > 0; round--) hash = (hash * 31 + round) | 0;
+  return hash;
+}
+
 export class Thing extends DurableObject {
   async add() {
     const count = ((await this.ctx.storage.get("count")) ?? 0) + 1;
@@ -21,9 +27,7 @@ export class Thing extends DurableObject {
   }
 
   compute(rounds) {
-    let hash = 0;
-    for (let round = Number(rounds); round > 0; round--) hash = (hash * 31 + round) | 0;
-    return hash;
+    return compute(rounds);
   }
 
   type(text) {
@@ -60,6 +64,7 @@ export default {
     const argument = url.searchParams.get("with");
     if (route === "room") return env.Thing.getByName(name).fetch(request);
     if (route === "proxy") return fetch(argument);
+    if (route === "render") return Response.json(compute(argument));
     if (route === "echo") return new Response(request.body);
     if (route === "download") return new Response(new Uint8Array(Number(argument)));
     if (route === "upload") return Response.json((await request.arrayBuffer()).byteLength);

@@ -24,8 +24,9 @@ use self::files::FileTable;
 pub use self::instance::GatewayInstance;
 pub use self::object_shares::ObjectShare;
 use self::object_shares::ObjectShares;
+use super::cpu_queue::CpuQueue;
 use super::in_flight::{InFlightLimiter, InFlightShare};
-use super::overload::OVERLOAD_LINGER;
+use super::overload::{OVERLOAD_LINGER, Overload, QueuedCall, Scope};
 use super::records::loads::LoadCounter;
 use super::router::CallRouter;
 use super::shares::is_within_share;
@@ -55,6 +56,7 @@ pub struct Gateways {
     capacity: usize,
     /// The number of requests of all gateways.
     running: Arc<AtomicUsize>,
+    overload: Overload,
     pub in_flight: InFlightLimiter,
     /// The running requests. They outlive a client that disconnects.
     pub tasks: TaskTracker,
@@ -68,6 +70,7 @@ pub struct Gateway {
     /// Shared by all revisions.
     requests: Arc<Semaphore>,
     objects: Arc<ObjectShares>,
+    cpu_queue: CpuQueue,
     /// The time of the last refusal for lack of capacity.
     refused_at: Mutex<Option<Instant>>,
     pub in_flight: Arc<InFlightShare>,
@@ -128,6 +131,7 @@ impl Gateways {
         let gateways = Arc::new(Gateways {
             capacity,
             running: Arc::default(),
+            overload: Overload::default(),
             by_name: Mutex::default(),
             instances: Arc::new(Semaphore::new(instances_max)),
             slow_clients: Arc::new(Semaphore::new(capacity.min(requests_max).div_ceil(2))),
@@ -159,6 +163,7 @@ impl Gateways {
             workload: Arc::clone(workload),
             requests,
             objects,
+            cpu_queue: CpuQueue::default(),
             refused_at: Mutex::default(),
             in_flight: self.in_flight.share_of(&workload.name),
             files: OnceCell::new(),
@@ -169,6 +174,25 @@ impl Gateways {
         // Unlock first, because dropping instances is slow.
         drop(by_name);
         gateway
+    }
+
+    /// Holds a request back while the gateway's running ones saturate the CPUs. Fails if it is shed.
+    pub async fn wait_for_cpu(
+        &self,
+        gateway: &Gateway,
+        queued_at: Instant,
+        deadline: Instant,
+    ) -> Result<(), Problem> {
+        let workload = &gateway.workload.name;
+        if !gateway.cpu_queue.is_blocking(workload) {
+            return Ok(());
+        }
+        let queued = QueuedCall { workload, object: "", reported: None, queued_at, deadline };
+        tokio::select! {
+            biased;
+            () = Box::pin(gateway.cpu_queue.wait(workload)) => Ok(()),
+            _ = Box::pin(self.overload.watch(queued, || true)) => Err(Scope::Workload.refusal()),
+        }
     }
 
     /// Admits a request, unless the gateway has its share of the capacity or `limits.gateway_requests_max`.

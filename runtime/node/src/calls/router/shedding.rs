@@ -5,12 +5,12 @@ use std::future::pending;
 use shardloom_protocol::live::QuerySource;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::ShardId;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::calls::cancel_handle::CancelHandle;
-use crate::calls::overload::{LATE_AFTER, Overload, Scope, shed_after};
+use crate::calls::overload::{Overload, QueuedCall, Scope};
 use crate::calls::request::{CallKind, CallRequest};
-use crate::problem::{Code, Problem};
+use crate::problem::Problem;
 use crate::view::Workload;
 
 /// Names the call's queue within its workload.
@@ -35,21 +35,17 @@ pub(super) async fn shed(
         kind => matches!(kind, CallKind::Call),
     };
     if is_from_client && handle.is_queued() {
-        sleep(LATE_AFTER).await;
-        let queue = queue_name(workload, shard, call);
-        let reported = Scope::from_headers(&call.request.headers);
-        let old_at = queued_at + shed_after(call.deadline - queued_at);
-        let mut late = None;
-        while handle.is_queued() {
-            let now = Instant::now();
-            let late = late.get_or_insert_with(|| overload.add(&workload.name, &queue, reported, now));
-            if let Some(scope) = late.check(now >= old_at, now)
-                && handle.cancel()
-            {
-                let message = format!("calls to this {} arrive faster than they finish", scope.name());
-                return Problem { limit: Some("queue_age"), ..Problem::new(Code::Overloaded, message) };
-            }
-            sleep(LATE_AFTER).await;
+        let queued = QueuedCall {
+            workload: &workload.name,
+            object: &queue_name(workload, shard, call),
+            reported: Scope::from_headers(&call.request.headers),
+            queued_at,
+            deadline: call.deadline,
+        };
+        if let Some(scope) = overload.watch(queued, || handle.is_queued()).await
+            && handle.cancel()
+        {
+            return scope.refusal();
         }
     }
     pending().await

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
-use shardloom_host::is_cpu_saturated;
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::instances::{InstanceMemory, Reusability};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use crate::calls::cpu_queue::CpuQueue;
 use crate::view::WorkloadRevision;
 
 /// How long an idle instance is retained: longer than the pauses of a workload that is in use.
@@ -22,9 +22,6 @@ pub(crate) const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The reciprocal of the fraction of the limit to evict at once, so that not every new instance has to search
 /// for a victim.
 pub const EVICTION_DIVISOR: usize = 16;
-
-/// The interval at which the first call that waits for a CPU checks again.
-const SATURATION_POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// This node's idle instances, and the permits for running calls, by workload.
 #[derive(Debug)]
@@ -41,8 +38,7 @@ struct WorkloadPool<I> {
     query_permits: Arc<Semaphore>,
     /// Interrupts have separate permits, because they must not wait for the calls of other objects.
     interrupt_permits: Arc<Semaphore>,
-    /// The queue of the calls and queries that wait until the workload's running ones get enough CPU time.
-    cpu_queue: Arc<Semaphore>,
+    cpu_queue: Arc<CpuQueue>,
     /// Ordered by last use, with the most recent at the end.
     idle: VecDeque<IdleInstance<I>>,
 }
@@ -110,8 +106,8 @@ impl<I> InstancePool<I> {
         waits_for_cpu: bool,
     ) -> Option<OwnedSemaphorePermit> {
         let queues = |pool: &WorkloadPool<I>| {
-            let must_wait = pool.cpu_queue.available_permits() == 0 || is_cpu_saturated(workload);
-            (Arc::clone(select(pool)), (waits_for_cpu && must_wait).then(|| Arc::clone(&pool.cpu_queue)))
+            let must_wait = waits_for_cpu && pool.cpu_queue.is_blocking(workload);
+            (Arc::clone(select(pool)), must_wait.then(|| Arc::clone(&pool.cpu_queue)))
         };
         let (permits, cpu_queue) = {
             let mut workloads = self.workloads();
@@ -124,22 +120,17 @@ impl<I> InstancePool<I> {
                         call_permits,
                         query_permits,
                         interrupt_permits,
-                        cpu_queue: Arc::new(Semaphore::new(1)),
+                        cpu_queue: Arc::default(),
                         idle: VecDeque::new(),
                     };
                     queues(workloads.entry(workload.to_owned()).or_insert(pool))
                 }
             }
         };
-        // The semaphores are never closed.
         if let Some(cpu_queue) = cpu_queue {
-            let _turn = cpu_queue.acquire().await.ok()?;
-            while is_cpu_saturated(workload) {
-                tokio::time::sleep(SATURATION_POLL_INTERVAL).await;
-            }
-            // The previous call must run first, or all would pass before any of them counts.
-            tokio::task::yield_now().await;
+            cpu_queue.wait(workload).await;
         }
+        // The semaphores are never closed.
         permits.acquire_owned().await.ok()
     }
 

@@ -104,10 +104,11 @@ async fn start(
 ) -> Result<Answer, Problem> {
     let started = Instant::now();
     let admission = async {
+        server.gateways.wait_for_cpu(gateway, started, started + timeout).await?;
         Ok((server.gateways.admit(gateway)?, server.gateways.acquire(gateway, &server.router).await?))
     };
     let admission = tokio::time::timeout_at(started + timeout, admission).await.unwrap_or_else(|_| {
-        let message = format!("the deadline passed while this node was loading {}", version.name);
+        let message = format!("the deadline passed before this node could load and start {}", version.name);
         Err(Problem::new(Code::DeadlineExceeded, message).executed(Executed::No))
     });
     let (permit, instance) = admission.inspect_err(|problem| {
