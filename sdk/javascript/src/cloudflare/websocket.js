@@ -8,6 +8,7 @@ import { decode, encode } from "#engine";
 
 import { Invalid } from "../failure.js";
 import { log } from "../log.js";
+import { Blob, bytesOfBlob } from "../web/blob.js";
 import { Event, EventTarget } from "../web/events.js";
 import { INTERNAL, defineInterface, viewOf } from "../web/webidl.js";
 import { deserialize, serialize } from "./serialization.js";
@@ -76,6 +77,9 @@ class SocketState {
 /** @type {(socket: WebSocket) => SocketState} */
 export let stateOf;
 
+/** @param {unknown} message */
+const bytesOf = (message) => viewOf(message) ?? (message instanceof Blob ? bytesOfBlob(message) : undefined);
+
 /** @param {number} code */
 const isSendable = (code) => (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014) || (code >= 3000 && code <= 4999);
 
@@ -118,7 +122,7 @@ export class WebSocket extends EventTarget {
     const state = this.#state;
     if (!state.isAccepted) throw new TypeError("You must call one of accept() or state.acceptWebSocket() on this WebSocket before sending messages.");
     if (state.hasSentClose) throw new TypeError("Can't call WebSocket send() after close().");
-    const data = typeof message === "string" ? message : (viewOf(message) ?? `${message}`);
+    const data = typeof message === "string" ? message : (bytesOf(message) ?? `${message}`);
     if (state.connection === undefined) return state.sendWhenBound(data.slice());
     try {
       state.connection.send(data);
