@@ -106,6 +106,18 @@ test("forms are exchanged with Node.js as multipart", async () => {
   await assert.rejects(cut.formData(), /the closing boundary is missing/);
 });
 
+test("multipart names may have backslashes or a character set", async () => {
+  async function namesOf(parameters) {
+    const body = `--b\r\nContent-Disposition: form-data; ${parameters}\r\n\r\nvalue\r\n--b--`;
+    const [[name, value]] = await new OwnResponse(body, { headers: { "content-type": "multipart/form-data; boundary=b" } }).formData();
+    return [name, value.name];
+  }
+  assert.deepEqual(await namesOf(String.raw`name="a\"; filename=\"b"`), ['a"; filename="b', undefined]);
+  assert.deepEqual(await namesOf(String.raw`name="a\"; filename="C:\b\"`), ["a\\", "C:\\b\\"]);
+  assert.deepEqual(await namesOf("name*=utf-8'de'%C3%A4%; filename*=ISO-8859-1''%A3%20b"), ["ä%", "£ b"]);
+  await assert.rejects(namesOf("name=a; filename*=koi8-r''%C1"), /filename\* is neither UTF-8 nor ISO-8859-1/);
+});
+
 test("generated multipart forms keep their text and bytes", async () => {
   const { below, chance, pick } = randomOf(1);
   const text = () => Array.from({ length: below(5) }, () => pick(["a", "é", "😀", "\r\n", "--", '"', ";", " ", "\ufeff"])).join("");

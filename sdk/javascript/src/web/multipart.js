@@ -17,6 +17,9 @@ const DASH = 0x2d;
 const TEXT_BYTES_MAX = 1024 * 1024;
 /** The head of a text field as browsers write it, up to the name. It starts with the line break of the boundary. */
 const FIELD_HEAD = '\r\nContent-Disposition: form-data; name="';
+const PARAMETER = /;\s*([^\s=;]+)\s*=\s*(?:"([^"]*)"|([^\s;]*))/g;
+/** A parameter in which a backslash escapes the next character. It must directly follow the previous match. */
+const ESCAPED_PARAMETER = /\s*;\s*([^\s=;]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s;"]*))/gy;
 
 /** @param {string} text */
 const withCrlf = (text) => text.replace(/\r\n?|\n/g, "\r\n");
@@ -79,23 +82,45 @@ const textOf = (content) => (typeof content === "string" ? content : decodeLossy
  */
 function entryOf(head, content) {
   const field = head.slice(FIELD_HEAD.length, -1);
-  if (head === `${FIELD_HEAD}${field}"` && !/["%\r\n]/.test(field)) return [field, textOf(content)];
+  if (head === `${FIELD_HEAD}${field}"` && !/["%\\\r\n]/.test(field)) return [field, textOf(content)];
   if (!/^[ \t]*(?:\r\n|$)/.test(head)) throw malformed("a boundary is followed by other text");
   const parameters = parametersOf(/^content-disposition:[ \t]*form-data(.*)/im.exec(head)?.[1] ?? "");
-  const [name, filename] = ["name", "filename"].map((key) => parameters.get(key)?.replace(/%(0A|0D|22)/gi, decodeURIComponent));
+  const [name, filename] = ["name", "filename"].map((key) => nameOf(parameters, key));
   if (name === undefined) throw malformed("a part has no name");
   const type = /^content-type:(.*)/im.exec(head)?.[1]?.trim() ?? "text/plain";
   return [name, filename === undefined ? textOf(content) : new File([content], filename, { type })];
 }
 
 /**
- * Parses the parameters of a header. Browsers percent-encode quotes in them, and do not escape backslashes.
+ * Returns a parameter that is a name. Its extended form (RFC 8187) counts only without the plain one, which workerd uses.
+ *
+ * @param {Map<string, string | undefined>} parameters
+ * @param {string} key
+ */
+function nameOf(parameters, key) {
+  const extended = parameters.get(`${key}*`);
+  if (extended === undefined || parameters.has(key)) return parameters.get(key)?.replace(/%(0A|0D|22)/gi, decodeURIComponent);
+  const [, charset, encoded] = /^(utf-8|iso-8859-1)'[^']*'(.*)/i.exec(extended) ?? [];
+  if (encoded === undefined) throw malformed(`${key}* is neither UTF-8 nor ISO-8859-1`);
+  return encoded.replace(/(?:%[\da-f]{2})+/gi, (escapes) => {
+    const bytes = Uint8Array.from(escapes.split("%").slice(1), (digits) => parseInt(digits, 16));
+    return charset?.toLowerCase() === "utf-8" ? decodeLossy(bytes) : Array.from(bytes, (byte) => String.fromCharCode(byte)).join("");
+  });
+}
+
+/**
+ * Parses the parameters of a header. Browsers percent-encode quotes, and leave backslashes as they are. Other clients escape both
+ * with a backslash. That reading wins if it covers the whole header.
  *
  * @param {string} header
  */
 function parametersOf(header) {
-  const matches = header.matchAll(/;\s*([^\s=;]+)\s*=\s*(?:"([^"]*)"|([^\s;]*))/g);
-  return new Map(Array.from(matches, ([, name = "", quoted, plain]) => [name.toLowerCase(), quoted ?? plain]));
+  const matches = header.includes("\\") ? [...header.matchAll(ESCAPED_PARAMETER)] : [];
+  const last = matches.at(-1);
+  if (last !== undefined && /^;?$/.test(header.slice(last.index + last[0].length).trim())) {
+    return new Map(matches.map(([, name = "", quoted, plain]) => [name.toLowerCase(), quoted?.replace(/\\(["\\])/g, "$1") ?? plain]));
+  }
+  return new Map(Array.from(header.matchAll(PARAMETER), ([, name = "", quoted, plain]) => [name.toLowerCase(), quoted ?? plain]));
 }
 
 /**
