@@ -1,17 +1,23 @@
 // Adds Cloudflare's globals, and its extensions of the standard ones. This runs before the program's modules.
 
+import { md5 } from "@noble/hashes/legacy.js";
+
+import { toView } from "../crypto/idl.js";
 import { setTimeout as delay } from "../node/timers/promises.js";
 import { crypto as webCrypto } from "../web/crypto.js";
 import { Headers } from "../web/headers.js";
 import { Request, cfOf } from "../web/request.js";
 import { Response } from "../web/response.js";
 import { viewOf } from "../web/webidl.js";
+import { FixedLengthStream, IdentityTransformStream } from "./identity-streams.js";
 import { unsupportedFunction } from "./unsupported.js";
 import { upgradeResponse } from "./upgrade.js";
 import { CloseEvent, WebSocket, WebSocketPair, WebSocketRequestResponsePair } from "./websocket.js";
 
 const GLOBALS = {
   CloseEvent,
+  FixedLengthStream,
+  IdentityTransformStream,
   WebSocket,
   WebSocketPair,
   WebSocketRequestResponsePair,
@@ -53,7 +59,14 @@ function timingSafeEqual(one, other) {
   return left.reduce((difference, byte, index) => difference | (byte ^ Number(right[index])), 0) === 0;
 }
 
+/** @type {(this: object, algorithm: any, data: unknown) => Promise<ArrayBufferLike>} */
+function digest(algorithm, data) {
+  const name = algorithm?.name ?? algorithm;
+  if (typeof name !== "string" || name.toUpperCase() !== "MD5") return Object.getPrototypeOf(this).digest.call(this, algorithm, data);
+  return new Promise((resolve) => resolve(md5(toView(data, "data")).buffer));
+}
+
 Object.assign(Headers.prototype, { getAll });
 Object.assign(webCrypto, { DigestStream: unsupportedFunction("crypto.DigestStream", "use createHash of node:crypto") });
 // The build adds this property only if the program uses it.
-Object.assign(Reflect.get(webCrypto, "subtle") ?? {}, { timingSafeEqual });
+Object.assign(Reflect.get(webCrypto, "subtle") ?? {}, { digest, timingSafeEqual });

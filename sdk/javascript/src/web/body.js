@@ -5,7 +5,7 @@ import { encode } from "#engine";
 import { TAKE_CONTENT, readAll, sourceOf } from "../chunks.js";
 import { firstValue } from "../header-pairs.js";
 import { Blob, bytesOfBlob } from "./blob.js";
-import { byteStream, lockUnopened, takeUnopened, unopenedContent } from "./byte-stream.js";
+import { BYTE_LENGTH, byteStream, lockUnopened, takeUnopened, unopenedContent } from "./byte-stream.js";
 import { decodeLossy, decodeText, withoutBom } from "./decode-text.js";
 import { FormData, formOfEntries } from "./form.js";
 import { decodeMultipart, encodeMultipart } from "./multipart.js";
@@ -143,6 +143,8 @@ export function extractBody(init, pairs, textType = TEXT_TYPE) {
   if (init instanceof ReadableStream) {
     const body = new Body("", init);
     body.expectUsable();
+    const length = Reflect.get(init, BYTE_LENGTH);
+    if (length !== undefined && firstValue(pairs, "content-length") === undefined) pairs.push(["content-length", `${length}`]);
     return body;
   }
   const whole = wholeContentOf(init);

@@ -10,6 +10,8 @@ import { ReadableStream } from "./streams.js";
 
 /** The key of a stream's content, until the stream is opened. */
 const CONTENT = Symbol("content");
+/** The key of a stream's total length, if that is known in advance. */
+export const BYTE_LENGTH = /* @__PURE__ */ Symbol("byteLength");
 /** Locks a stream forever. */
 const NO_READER = Object.freeze({});
 
