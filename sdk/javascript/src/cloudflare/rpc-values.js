@@ -12,20 +12,26 @@ import { encodeMessage, takeBody } from "./wire.js";
 /** @param {unknown} value */
 const isHttpValue = (value) => value instanceof Request || value instanceof Response || value instanceof Headers;
 
-/** @param {Request | Response | Headers} value */
-async function describe(value) {
+/**
+ * @param {Request | Response | Headers} value
+ * @param {typeof takeBody} readBody
+ */
+async function describe(value, readBody) {
   if (value instanceof Headers) return { type: "Headers", headers: pairsOfHeaders(value) };
-  const message = { headers: pairsOfHeaders(value.headers), body: await takeBody(value) };
+  const message = { headers: pairsOfHeaders(value.headers), body: await readBody(value) };
   if (value instanceof Request) return { ...message, type: "Request", url: value.url, method: value.method, cf: cfOf(value) };
   if (value.status === 101) throw unsupported("WebSockets over RPC", "use the stub's fetch");
   return { ...message, type: "Response", status: value.status, statusText: value.statusText };
 }
 
-/** @param {unknown[]} given */
-async function extractHttpValues(given) {
+/**
+ * @param {unknown[]} given
+ * @param {typeof takeBody} readBody
+ */
+async function extractHttpValues(given, readBody) {
   /** @type {HttpValue[]} */
   const http = [];
-  for (const [index, value] of given.entries()) if (isHttpValue(value)) http.push({ index, ...(await describe(value)) });
+  for (const [index, value] of given.entries()) if (isHttpValue(value)) http.push({ index, ...(await describe(value, readBody)) });
   return { values: given.map((value) => (isHttpValue(value) ? null : value)), http };
 }
 
@@ -34,9 +40,9 @@ async function extractHttpValues(given) {
  *
  * @param {{ values: unknown[] } & Record<string, unknown>} head
  */
-function encodeValues(head) {
+function encodeValues(head, readBody = takeBody) {
   if (!head.values.some(isHttpValue)) return encodeMessage(head);
-  return extractHttpValues(head.values).then((extracted) => encodeMessage({ ...head, ...extracted }));
+  return extractHttpValues(head.values, readBody).then((extracted) => encodeMessage({ ...head, ...extracted }));
 }
 
 /**
@@ -52,10 +58,13 @@ export function encodeCall(name, member, args) {
   return `{${nameField}"member":${JSON.stringify(member)},"isCall":true,"values":${args.length === 0 ? "[]" : JSON.stringify(args)}}`;
 }
 
-/** @param {unknown} result */
-export function encodeResult(result) {
+/**
+ * @param {unknown} result
+ * @param {typeof takeBody} readBody
+ */
+export function encodeResult(result, readBody) {
   if (result === undefined) return '{"values":[]}';
-  return isJsonPrimitive(result) ? `{"values":[${JSON.stringify(result)}]}` : encodeValues({ values: [result] });
+  return isJsonPrimitive(result) ? `{"values":[${JSON.stringify(result)}]}` : encodeValues({ values: [result] }, readBody);
 }
 
 /** @param {{ values: unknown[], http?: HttpValue[] }} head */

@@ -1,12 +1,12 @@
 // Runs a stub's `fetch` and RPC calls. A thrown error is part of the reply, because a failed call would roll back.
 
-import { log } from "../../log.js";
 import { report } from "../../mistake.js";
 import { requestOfParts } from "../../web/request.js";
 import { Response, pairsOfResponse } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
 import { encodeResult, valuesOf } from "../rpc-values.js";
-import { encodeHttpMessage, encodeMessage, takeBody } from "../wire.js";
+import { encodeHttpMessage, encodeMessage } from "../wire.js";
+import { takeFiniteBody } from "./finite-body.js";
 
 /** @import { Message, Payload, RequestHead } from "../wire.js" */
 /** @import { Instance, Session } from "./session.js" */
@@ -30,12 +30,8 @@ function encodeResponse(response) {
   const { status, statusText } = response;
   if (status === 101) throw new TypeError('Worker tried to return a WebSocket in a response to a request which did not contain the header "Upgrade: websocket".');
   const head = { status, statusText, headers: pairsOfResponse(response) };
-  const body = takeBody(response);
-  if (!(body instanceof Promise)) return encodeHttpMessage(head, body);
-  if (response.headers.get("content-type")?.startsWith("text/event-stream")) {
-    log.warn?.("Shardloom does not support streaming responses from an object: it is blocked, and sends nothing, until the stream ends");
-  }
-  return body.then((bytes) => encodeHttpMessage(head, bytes));
+  const body = takeFiniteBody(response);
+  return body instanceof Promise ? body.then((bytes) => encodeHttpMessage(head, bytes)) : encodeHttpMessage(head, body);
 }
 
 /** @type {(instance: Instance, call: { member: string, isCall: boolean }, args: unknown[]) => unknown} */
@@ -69,7 +65,7 @@ export async function answerCall(session, method, { head, body }) {
   const instance = session.readyInstance(head.name) ?? (await session.instance());
   try {
     const result = await (method === "fetch" ? fetchFrom(instance, head, body) : invoke(instance, head, valuesOf(head)));
-    const reply = method === "fetch" ? encodeResponse(expectResponse(result)) : encodeResult(result);
+    const reply = method === "fetch" ? encodeResponse(expectResponse(result)) : encodeResult(result, takeFiniteBody);
     return reply instanceof Promise ? await reply : reply;
   } catch (error) {
     report("uncaught exception", error);

@@ -8,8 +8,8 @@ import { Blob } from "../../web/blob.js";
 import { MessageEvent } from "../../web/event-types.js";
 import { unsupported } from "../unsupported.js";
 import { CloseEvent, READY_STATES, closeReason, stateOf } from "../websocket.js";
-import { takeBody } from "../wire.js";
 import { expectResponse, fetchFrom } from "./calls.js";
+import { takeFiniteBody } from "./finite-body.js";
 
 /** @import { Invocation } from "../../class/invocation.js" */
 /** @import { WebSocket } from "../websocket.js" */
@@ -45,7 +45,7 @@ export async function onConnect(session, invocation) {
   try {
     const response = expectResponse(await fetchFrom(instance, handshake, null));
     if (response.status !== 101) {
-      const body = (await takeBody(response)) ?? new Uint8Array();
+      const body = (await takeFiniteBody(response)) ?? new Uint8Array();
       return host.close(id, REJECTION_BASE + response.status, closeReason(body));
     }
     const socket = stateOf(Reflect.get(response, "webSocket")).peer;
