@@ -12,6 +12,10 @@ import { cacheValue, cachedValues } from "./value-cache.js";
 
 const CREATE = "CREATE TABLE _cf_KV (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID";
 const UPSERT = "INSERT INTO _cf_KV VALUES (?, ?) ON CONFLICT DO UPDATE SET value = excluded.value";
+/** The number of rows in the first page of a range that exceeds the node's limit on one result. */
+const FIRST_PAGE_ROWS = 4096;
+/** The next page is twice as long if this one has fewer characters. That is an eighth of the default limit. */
+const SMALL_PAGE_LENGTH = 1024 * 1024;
 
 /**
  * Returns undefined if the table does not exist. The first write creates it, so that a read stores nothing.
@@ -28,14 +32,51 @@ function runIfCreated(statement, values) {
   }
 }
 
-/** @type {(clauses: string, parameters: unknown[]) => [string, unknown][]} */
-function select(clauses, parameters) {
-  const rows = runIfCreated(`SELECT key, value FROM _cf_KV ${clauses}`, parameters.map(toParameter))?.rows ?? [];
-  return rows.map(([key, value]) => [String(key?.val), deserialize(String(value?.val))]);
+/** @typedef {[comparison: string, ...parameters: unknown[]]} Condition */
+
+/** @param {unknown} error */
+const isTooLarge = (error) => error instanceof Error && error.message.endsWith("SQLITE_TOOBIG");
+
+/** @type {(row: SqlValue[]) => [string, unknown]} */
+const entryOf = ([key, value]) => [String(key?.val), deserialize(String(value?.val))];
+
+/** @type {(conditions: Condition[], reverse: boolean, limit: number) => SqlValue[][]} */
+function selectRows(conditions, reverse, limit) {
+  const where = conditions.map(([comparison]) => comparison).join(" AND ") || "true";
+  const parameters = [...conditions.flatMap((condition) => condition.slice(1)), limit === Infinity ? -1 : limit];
+  const statement = `SELECT key, value FROM _cf_KV WHERE ${where} ORDER BY key ${reverse ? "DESC" : "ASC"} LIMIT CAST(? AS INTEGER)`;
+  return runIfCreated(statement, parameters.map(toParameter))?.rows ?? [];
+}
+
+/**
+ * Reads the entries with one statement if they fit in a result, and otherwise in pages.
+ *
+ * @param {Condition[]} conditions
+ */
+function select(conditions, reverse = false, limit = Infinity) {
+  /** @type {[string, unknown][]} */
+  let entries = [];
+  let remaining = conditions;
+  for (let pageRows = limit; ; ) {
+    let rows;
+    try {
+      rows = selectRows(remaining, reverse, pageRows);
+    } catch (error) {
+      if (!isTooLarge(error) || pageRows === 1) throw error;
+      pageRows = Math.min(Math.ceil(pageRows / 2), FIRST_PAGE_ROWS);
+      continue;
+    }
+    entries = entries.concat(rows.map(entryOf));
+    if (rows.length < pageRows || entries.length === limit) return entries;
+    // SQLite seeks to the first of several bounds on the same side.
+    remaining = [[reverse ? "key < ?" : "key > ?", entries.at(-1)?.[0]], ...conditions];
+    const length = rows.reduce((sum, [key, value]) => sum + String(key?.val).length + String(value?.val).length, 0);
+    pageRows = Math.min(length < SMALL_PAGE_LENGTH ? 2 * pageRows : pageRows, limit - entries.length);
+  }
 }
 
 /** @param {string[]} keys */
-export const entriesOf = (keys) => select(`WHERE key IN (${keys.map(() => "?")}) ORDER BY key`, keys.map(String));
+export const entriesOf = (keys) => select([[`key IN (${keys.map(() => "?")})`, ...keys.map(String)]]);
 
 /**
  * Returns a key as the table stores it, so that two spellings of one row share their cache entry.
@@ -76,7 +117,7 @@ export class KeyValueStorage {
   }
 
   /**
-   * @param {string} key
+   * @param {unknown} key
    * @param {unknown} value
    */
   put(key, value) {
@@ -108,15 +149,13 @@ export class KeyValueStorage {
   list({ start, startAfter, end, prefix, reverse, limit } = {}) {
     if (start !== undefined && startAfter !== undefined) throw new TypeError("list() cannot be called with both start and startAfter values.");
     if (limit !== undefined && !(limit >= 1)) throw new TypeError("List limit must be positive.");
-    /** @type {[string, string | Uint8Array][]} */
+    /** @type {Condition[]} */
     const bounds = [];
     if (start !== undefined) bounds.push(["key >= ?", `${start}`]);
     if (startAfter !== undefined) bounds.push(["key > ?", `${startAfter}`]);
     if (end !== undefined) bounds.push(["key < ?", `${end}`]);
     // UTF-8 has no byte 0xff, so every key with the prefix sorts before this bound.
     if (prefix !== undefined) bounds.push(["key >= ?", `${prefix}`], ["key < CAST(? AS TEXT)", Uint8Array.of(...encode(`${prefix}`), 0xff)]);
-    const condition = bounds.map(([comparison]) => comparison).join(" AND ") || "true";
-    const parameters = [...bounds.map(([, value]) => value), limit ?? -1];
-    return select(`WHERE ${condition} ORDER BY key ${reverse ? "DESC" : "ASC"} LIMIT CAST(? AS INTEGER)`, parameters).values();
+    return select(bounds, Boolean(reverse), Math.trunc(limit ?? Infinity)).values();
   }
 }

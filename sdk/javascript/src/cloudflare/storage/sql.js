@@ -1,13 +1,12 @@
 // `ctx.storage.sql`.
 
 import { fromColumn, run } from "./database.js";
+import { applyPragmas, changedPragmas, recordPragmas } from "./pragmas.js";
+import { lastStatementStart, usesKeyValueTable } from "./sql-text.js";
 
 /** @import { ResultSet, SqlValue } from "shardloom:shard/sql@0.1.0" */
 
 const TRANSACTION_CONTROL = /^\s*(begin|commit|end|rollback|savepoint|release)\b/i;
-
-/** Matches a comment, a quoted string or name, a word, or any other visible character. */
-const TOKEN = /--.*|\/\*[^]*?\*\/|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\w+|\S/g;
 
 /**
  * Runs a script whose last statement has the parameters. The host binds them only to a single statement.
@@ -17,15 +16,22 @@ const TOKEN = /--.*|\/\*[^]*?\*\/|'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|\w+|\S/g;
  */
 function runScript(script, parameters) {
   if (parameters.length === 0 || !script.includes(";") || !/;\s*\S/.test(script)) return run(script, parameters);
-  let lastStart = 0;
-  let previous = "";
-  for (const { 0: token, index } of script.matchAll(TOKEN)) {
-    if (token.startsWith("--") || token.startsWith("/*")) continue;
-    if (previous === ";" && token !== ";") lastStart = index;
-    previous = token;
-  }
+  const lastStart = lastStatementStart(script);
   if (lastStart > 0) run(script.slice(0, lastStart));
   return run(script.slice(lastStart), parameters);
+}
+
+/** @type {(script: string, parameters: unknown[]) => ResultSet} */
+function runProgramScript(script, parameters) {
+  const lowerCase = script.toLowerCase();
+  if (lowerCase.includes("_cf_kv") && usesKeyValueTable(script)) throw new Error("not authorized: SQLITE_AUTH");
+  if (changedPragmas !== undefined) applyPragmas();
+  if (!lowerCase.includes("pragma")) return runScript(script, parameters);
+  try {
+    return runScript(script, parameters);
+  } finally {
+    recordPragmas(lowerCase);
+  }
 }
 
 /** The position in a result, which a cursor shares with its raw cursors. */
@@ -136,7 +142,7 @@ export class SqlStorage {
     if (TRANSACTION_CONTROL.test(statement)) {
       throw new Error("To execute a transaction, please use the state.storage.transaction() or state.storage.transactionSync() APIs instead of the SQL BEGIN TRANSACTION or SAVEPOINT statements.");
     }
-    const result = runScript(`${statement}`, parameters);
+    const result = runProgramScript(`${statement}`, parameters);
     if (result.columns.length === 0 || result.changes > 0n) this.#onWrite();
     return new Cursor(result);
   }
