@@ -21,6 +21,31 @@ export const DIFFERENCES = {
     shardloom: [],
     reason: "Only a failed call resets an instance, and a failed call rolls back.",
   },
+  "writes just before abort": {
+    workerd: [],
+    shardloom: [["unsynced", 1]],
+    reason: "A call commits as a whole. workerd drops the writes since the object last waited.",
+  },
+  "closes after abort": {
+    workerd: [1006, 1006, 1006],
+    shardloom: [1012, 1012, 1012],
+    reason: "An object cannot drop a connection without a close frame.",
+  },
+  "multipart names that workerd misreads": {
+    workerd: [["a", null], ["a%22", "C:b"]],
+    shardloom: [["a", "€"], ['a"', "C:\\b"]],
+    reason: "The parser is that of all handlers. It reads RFC 8187, and the names that browsers send.",
+  },
+  "writes during kv.list": {
+    workerd: ["a"],
+    shardloom: ["a", "b"],
+    reason: "The node has no cursors, so a list is read before its first entry is returned.",
+  },
+  "foreign_keys after a write": {
+    workerd: [{ foreign_keys: 1 }],
+    shardloom: [{ foreign_keys: 0 }],
+    reason: "SQLite ignores this pragma in a transaction, which a write opens on workerd. The node applies it, so that a migration can rebuild a table.",
+  },
   "SQL parameter count": {
     workerd: "Error: Wrong number of parameter bindings for SQL query.",
     shardloom: "Error: wrong number of values: the statement takes 2, but got 1: SQLITE_RANGE",

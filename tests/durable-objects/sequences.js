@@ -25,6 +25,8 @@ const WRITES = [
   "INSERT INTO items (amount) VALUES (7); INSERT INTO parts VALUES (?, 'a;b') /* ; c */",
   "DROP TABLE parts",
 ];
+/** These change the results of the statements above. `foreign_keys` is absent, because it differs after a write. */
+const PRAGMAS = ["ignore_check_constraints", "reverse_unordered_selects"];
 
 class Generator {
   #seed;
@@ -61,6 +63,7 @@ class Generator {
       () => this.#sql(this.#pick(["toArray", "one", "raw", "mixed"]), this.#pick(SELECTS)),
       () => this.#sql("toArray", this.#pick(WRITES)),
       () => this.#sql("raw", this.#pick(WRITES)),
+      () => this.#sql("toArray", `PRAGMA ${this.#pick(PRAGMAS)}${this.#pick(["", " = ON", "(1)", " = false"])}`),
       () => ["transactionSync", depth < 2 ? this.#block(this.#synchronous(depth + 1), ["throw"]) : []],
     ];
   }

@@ -120,6 +120,8 @@ export class Call {
   #isChecking = false;
   /** @type {((error: Error) => void) | undefined} */
   #onStall;
+  /** @type {((result: any) => void) | undefined} */
+  #onResult;
   #isStallFatal = true;
   /** @type {(() => void) | undefined} */
   #onIdle;
@@ -148,6 +150,7 @@ export class Call {
     this.#isStallFatal = isStallFatal;
     return new Promise((resolve, reject) => {
       this.#onStall = reject;
+      this.#onResult = resolve;
       Promise.resolve(result).then(resolve, reject);
       this.check();
     });
@@ -255,13 +258,27 @@ export class Call {
    */
   end() {
     this.hasEnded = true;
-    this.#onStall = undefined;
+    this.#onStall = this.#onResult = undefined;
     this.requestQueue?.close();
     if (this.#cleanups !== undefined) {
       for (const cleanup of this.#cleanups) cleanup();
       this.#cleanups = undefined;
     }
     return this.#pending === 0 ? undefined : new Promise((resolve) => (this.#onIdle = resolve));
+  }
+
+  /**
+   * Ends the call in the middle of its handler, and replaces the handler's result.
+   *
+   * @param {unknown} result
+   */
+  endWith(result) {
+    const onResult = this.#onResult;
+    this.end();
+    this.cancelledTimeout = undefined;
+    // `until` has not run yet if the handler is still in its synchronous part.
+    if (onResult === undefined) queueMicrotask(() => this.#onResult?.(result));
+    else onResult(result);
   }
 
   /** Schedules a check for unhandled rejections and for a stall, to run once nothing else can. */

@@ -41,6 +41,14 @@ describe("agents", () => {
     assert.equal(sum.at(-1).result, 7);
   });
 
+  it("starts again after destroy", () => comparison.check(async (endpoint) => {
+    const path = "/agents/counter-agent/destroyed";
+    const { peer } = await join(endpoint, "destroyed");
+    await call(peer, "add", 2);
+    const { text } = await endpoint.request(path, { method: "DELETE" });
+    return { text, isClosed: "code" in (await peer.nextJson()), after: await endpoint.json(path) };
+  }));
+
   it("fires a schedule once across a failover", async () => {
     const name = await comparison.deployment.remoteName("CounterAgent", "scheduled");
     const { before, after } = await comparison.check(async (endpoint, faults) => {

@@ -22,6 +22,41 @@ describe("cloudflare:workers", () => {
 
   it("has IDs, stubs, RPC, transactions and alarms", () => comparison.check((endpoint) => endpoint.json("/cases")));
 
+  it("has Cloudflare's streams, hashes and RPC classes", () => comparison.check((endpoint) => endpoint.json("/web")));
+
+  it("sends the length of a FixedLengthStream", () => comparison.check(async (endpoint) => {
+    const { headers, text } = await endpoint.request("/fixed/4", { body: "four" });
+    return { length: headers["content-length"], text };
+  }));
+
+  it("resets an object that aborts", () => comparison.check((endpoint) => endpoint.json("/abort")));
+
+  it("aborts after its response", () => comparison.check(async (endpoint) => {
+    const { status } = await endpoint.request("/aborter/later", { method: "DELETE" });
+    await until("a new instance", async () => (await endpoint.json("/aborter/later")).calls === 0);
+    return { status };
+  }));
+
+  it("closes the sockets of an object that aborts", () => comparison.check(async (endpoint) => {
+    const peers = [];
+    for (const search of ["", "", "?listen"]) {
+      peers.push(await endpoint.connect(`/aborter/sockets${search}`));
+      await peers.at(-1).next();
+    }
+    peers[0].send("abort");
+    const closes = await Promise.all(peers.map((peer) => peer.next()));
+    const welcome = await (await endpoint.connect("/aborter/sockets")).next();
+    return { "closes after abort": closes.map(({ code }) => code), welcome, status: await endpoint.json("/aborter/sockets") };
+  }));
+
+  it("cancels an endless stream, and keeps the instance", async () => {
+    for (const [kind, cancelled] of [["silent", 0], ["interval", 1], ["rpc", 2]]) {
+      const { failure, history } = await comparison.deployment.endpoint.json(`/stream/${kind}`);
+      assert.match(failure, /does not support streaming responses from an object/);
+      assert.equal(history.filter((event) => event === "cancelled").length, cancelled);
+    }
+  });
+
   it("answers an uncaught error with 500", () => comparison.check(async (endpoint) => ({ status: (await endpoint.request("/throw")).status })));
 
   it("returns the redirect of a forwarded request", () => comparison.check(async (endpoint) => ({ status: (await endpoint.request("/redirect?status=302&to=/describe")).status })));
@@ -63,6 +98,8 @@ describe("cloudflare:workers", () => {
       "rejected handshake": await join(endpoint, "handshake?reject").then(({ welcome }) => welcome, String),
     };
   }));
+
+  it("relays a Blob as its bytes", () => comparison.check(async (endpoint) => ({ echo: await ask(await join(endpoint, "blob?listen&echo"), Uint8Array.of(1, 255)) })));
 
   it("delivers frames and closes", () => comparison.check(async (endpoint) => {
     const [ada, bob, eve] = [await join(endpoint, "frames?tag=ada"), await join(endpoint, "frames?tag=bob"), await join(endpoint, "frames?tag=eve")];

@@ -127,6 +127,12 @@ export class Background {
     }
   }
 
+  /** Cancels the timeouts of earlier calls, so that the next instance does not count them as lost. */
+  cancelTimeouts() {
+    for (const timeout of this.#parked) timeout.close();
+    this.#setTimer();
+  }
+
   /** A timer that exists before the first call was set by an earlier instance. */
   #hasLostTimeouts() {
     if (!timers.all().some(({ name }) => name === WAKE)) return false;

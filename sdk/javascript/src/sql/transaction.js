@@ -36,6 +36,16 @@ export function noteFailure(error) {
 }
 
 /**
+ * Rolls back the transactions of a call that ends without waiting for their bodies.
+ *
+ * @param {(statement: string) => unknown} execute
+ */
+export function rollBackAll(execute) {
+  savepointCount -= openSavepoints().splice(0).length;
+  if (inTransaction()) execute("ROLLBACK");
+}
+
+/**
  * @param {() => unknown} body
  * @param {(statement: string) => unknown} execute
  */

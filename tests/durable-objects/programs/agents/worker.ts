@@ -19,7 +19,8 @@ export class CounterAgent extends Agent {
     this.setState({ ...this.state, reminders: [...this.state.reminders, text] });
   }
 
-  onRequest() {
+  async onRequest(request: Request) {
+    if (request.method === "DELETE") return this.destroy().then(() => new Response("destroyed"));
     return Response.json({ state: this.state, schedules: this.getSchedules().length });
   }
 }

@@ -110,6 +110,7 @@ export const CASES = {
     const response = await stub.fetch(`https://object/gzip?mode=${mode}`);
     return [response.headers.get("content-encoding"), (await response.text()) === GZIP_TEXT];
   })),
+  "finite event stream": async (stub) => (await stub.fetch("https://object/events")).text(),
   "call order after failures": async (stub) => {
     await Promise.all([() => stub.echo(1), () => stub.fail(), () => stub.echo(Symbol("uncloneable")), () => stub.echo(2), () => stub.echo(3)].map(outcomeOf));
     return stub.history;
@@ -166,6 +167,25 @@ export const CASES = {
     for (const shift of [0, 1]) lengths.forEach((length, index) => kv.put(`${(index + shift) % 60}`, "x".repeat(length)));
     return lengths.map((_, index) => kv.get(`${index}`).length);
   }),
+  "lists beyond 8 MiB": steps(
+    inObject(({ storage: { kv } }) => {
+      for (let index = 0; index < 90; index++) kv.put(`key ${index}`, "x".repeat(index % 9 === 0 ? 1_000_000 : index));
+    }),
+    inObject(({ storage }) => storage.transaction(async (transaction) => {
+      await transaction.put("key 00", "new");
+      const lists = [await storage.list(), await storage.list({ prefix: "key", reverse: true, limit: 90 }), storage.kv.list({ startAfter: "key 0", end: "key 9a" })];
+      lists.push(await storage.get([...lists[0].keys()]));
+      return lists.map((entries) => Array.from(entries, ([key, value]) => `${key} ${value.length}`).join());
+    })),
+  ),
+  "writes during kv.list": inObject(({ storage: { kv } }) => {
+    for (const key of "ab") kv.put(key, 1);
+    return Array.from(kv.list(), ([key]) => [key, kv.delete("b")][0]);
+  }),
+  "objects as keys": steps(
+    ...[new Date(0), { a: 1 }, ["a", "b"], null].flatMap((key) => [1, "text", {}, null].map((value) => inObject(({ storage }) => storage.put(key, value)))),
+    stored,
+  ),
   "deep arguments and results": deepValues(async (value, stub) => stub.echo(value).then((copy) => () => copy)),
   "deep stored values": inObject(deepValues((value, { storage }) => storage.put("deep", value).then(() => () => storage.kv.get("deep")))),
   "alarm retries": steps(inObject(({ storage }) => storage.setAlarm(1)), eventually(inObject(({ storage: { kv } }) => kv.get("runs")?.length === 3 && kv.get("runs")))),
@@ -175,6 +195,24 @@ export const CASES = {
   "SQL parameter count": sql("SELECT ?, ?", 1),
   "SQL syntax error": sql("SELEKT 1"),
   "SQL transaction statement": inObject(async ({ storage }) => (await outcomeOf(() => storage.sql.exec("BEGIN"))).slice(0, 80)),
+  "table of the key-value storage": steps(
+    inObject(({ storage }) => storage.put("key", 1)),
+    ...["_cf_KV", '"_CF_kv"', "main.[_cf_KV]", "/* ; */ `_cf_KV`", "'_cf_KV'"].flatMap((table) =>
+      [`DROP TABLE ${table}`, `SELECT 1; DELETE FROM ${table}`, `ALTER TABLE ${table} RENAME TO other`, `INSERT INTO ${table} VALUES ('a', '1')`].map((statement) => sql(statement))),
+    sql("SELECT '_cf_KV' AS a, 'it''s _cf_KV' AS é_cf_KV FROM sqlite_master WHERE name = '_cf_KV' -- FROM _cf_KV"),
+    stored,
+  ),
+  "foreign keys in a later call": steps(
+    sql("CREATE TABLE parent (id PRIMARY KEY); CREATE TABLE child (id REFERENCES parent ON DELETE CASCADE); INSERT INTO parent VALUES (1); INSERT INTO child VALUES (1)"),
+    ...["OFF", "ON"].flatMap((value) => [sql(`PRAGMA foreign_keys = ${value}`), sql("INSERT OR REPLACE INTO parent VALUES (1)"), sql("SELECT * FROM child")]),
+  ),
+  "pragmas in a later call": steps(
+    ...["pragma main.case_sensitive_like(yes)", 'PRAGMA "Recursive_Triggers" = 1; SELEKT', "PRAGMA legacy_alter_table = on; PRAGMA legacy_alter_table = off"]
+      .map((statement) => inObject(({ storage }) => outcomeOf(() => void storage.sql.exec(statement)).then(Boolean))),
+    ...[sql("SELECT 1"), inObject(({ storage }) => storage.deleteAll())].flatMap((step) =>
+      [step, sql("SELECT 'a' LIKE 'A' AS matches"), sql("PRAGMA recursive_triggers"), sql("PRAGMA legacy_alter_table")]),
+  ),
+  "foreign_keys after a write": sql("CREATE TABLE other (id); PRAGMA foreign_keys = OFF; PRAGMA foreign_keys"),
   "SQL row counters": inObject(({ storage: { sql } }) => {
     const insert = sql.exec("CREATE TABLE words (word UNIQUE); INSERT INTO words VALUES ('a'), ('b')");
     const select = sql.exec("SELECT sum(length(word)) FROM words");
@@ -205,7 +243,6 @@ export const UNSUPPORTED = {
     const write = sleep(1).then(() => storage.put("timeout", 1));
     await storage.transaction((transaction) => write.then(() => transaction.rollback()));
   }),
-  "ctx.abort": inObject((ctx) => ctx.abort()),
   "ctx.facets": inObject((ctx) => ctx.facets.get("child")),
   getCurrentBookmark: inObject(({ storage }) => storage.getCurrentBookmark()),
   setHibernatableWebSocketEventTimeout: inObject((ctx) => ctx.setHibernatableWebSocketEventTimeout(5)),

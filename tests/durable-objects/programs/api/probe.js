@@ -23,6 +23,28 @@ function gzipResponse(encodeBody) {
   return new Response(body, { headers: { "content-encoding": "gzip" }, encodeBody });
 }
 
+/** Sends one event at once, and the others from an interval. */
+function eventStream(count, onCancel) {
+  let interval;
+  const body = new ReadableStream({
+    start(controller) {
+      function send() {
+        controller.enqueue(new TextEncoder().encode(`data: ${count}\n\n`));
+        if (--count > 0) return;
+        clearInterval(interval);
+        controller.close();
+      }
+      interval = setInterval(send, 5);
+      send();
+    },
+    cancel() {
+      clearInterval(interval);
+      onCancel();
+    },
+  });
+  return new Response(body, { headers: { "content-type": "text/event-stream" } });
+}
+
 export class Legacy {
   constructor(state) {
     this.state = state;
@@ -68,6 +90,10 @@ export class Probe extends DurableObject {
     return new (class extends RpcTarget {})();
   }
 
+  subscribe() {
+    return eventStream(Infinity, () => this.events.push("cancelled"));
+  }
+
   run(script) {
     return SCRIPTS[script](this.ctx, this.env, this);
   }
@@ -78,6 +104,9 @@ export class Probe extends DurableObject {
     if (pathname === "/redirect") return new Response(null, { status: Number(searchParams.get("status")), headers: { location: searchParams.get("to") ?? request.url } });
     if (pathname === "/describe") return Response.json([request.method, await request.text(), request.headers.get("authorization"), request.cf?.user, request.redirect]);
     if (pathname === "/gzip") return gzipResponse(searchParams.get("mode"));
+    if (pathname === "/events") return eventStream(3);
+    if (pathname === "/stream/interval") return this.subscribe();
+    if (pathname === "/stream/silent") return new Response(new TransformStream().readable, { headers: { "content-type": "text/event-stream" } });
     if (pathname === "/slow") await sleep(1000);
     const headers = [["set-cookie", "a=1"], ["set-cookie", "b=2"], ["x-seen", `${request.method} ${request.url} ${[...request.headers.keys()].includes("x-given")}`]];
     return new Response(request.body, { status: 418, statusText: "Teapot", headers });

@@ -11,7 +11,7 @@ export class Room extends DurableObject {
     const [client, socket] = Object.values(new WebSocketPair());
     if (searchParams.has("listen")) {
       socket.accept();
-      socket.addEventListener("message", ({ data }) => socket.send(data.constructor.name));
+      socket.addEventListener("message", ({ data }) => socket.send(searchParams.has("echo") ? data : data.constructor.name));
     } else {
       this.ctx.acceptWebSocket(socket, searchParams.getAll("tag"));
       this.ctx.setWebSocketAutoResponse(new WebSocketRequestResponsePair("ping", "pong"));

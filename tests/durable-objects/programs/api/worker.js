@@ -2,11 +2,18 @@
 
 import { WorkerEntrypoint } from "cloudflare:workers";
 
+import { ABORT_CASES } from "./abort.js";
 import { CASES, UNSUPPORTED } from "./cases.js";
 import { outcomeOf } from "./probe.js";
+import { WEB_CASES } from "./web-cases.js";
 
+/* global FixedLengthStream */
+
+export { Aborter } from "./abort.js";
 export { Legacy, Probe } from "./probe.js";
 export { Room } from "./room.js";
+
+const GROUPS = { cases: CASES, abort: ABORT_CASES, web: WEB_CASES, unsupported: UNSUPPORTED };
 
 export default class extends WorkerEntrypoint {
   async fetch(request) {
@@ -20,6 +27,13 @@ export default class extends WorkerEntrypoint {
       return new Response(null, { status: 202 });
     }
     if (route === "encoded") return new Response(await request.bytes(), { headers: { "content-encoding": name }, encodeBody: request.headers.get("x-encode") });
+    if (route === "fixed") return new Response(request.body.pipeThrough(new FixedLengthStream(Number(name))));
+    if (route === "aborter") return this.env.Aborter.getByName(name).fetch(request);
+    if (route === "stream") {
+      const stub = this.env.Probe.getByName(route);
+      const failure = await (name === "rpc" ? stub.subscribe() : stub.fetch(request)).then(() => "no error", String);
+      return Response.json({ failure, history: await stub.history });
+    }
     if (route === "room") {
       const headers = new Headers(request.headers);
       headers.delete("x-role");
@@ -28,7 +42,7 @@ export default class extends WorkerEntrypoint {
       return new Response(response.body, response);
     }
     const transcript = {};
-    for (const [label, run] of Object.entries(route === "unsupported" ? UNSUPPORTED : CASES)) {
+    for (const [label, run] of Object.entries(GROUPS[route])) {
       transcript[label] = await outcomeOf(() => run(this.env.Probe.getByName(label), this.env, this.ctx));
     }
     return Response.json(transcript);

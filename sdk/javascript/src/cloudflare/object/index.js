@@ -9,7 +9,7 @@ import { Failed, Invalid } from "../../failure.js";
 import { report } from "../../mistake.js";
 import { isId, keyOfName } from "../id.js";
 import { ALARM } from "../storage/alarm.js";
-import { decodeMessage } from "../wire.js";
+import { decodeMessage, encodeMessage } from "../wire.js";
 import { answerCall } from "./calls.js";
 import { Session } from "./session.js";
 import { acceptHeaders, onClose, onConnect, onMessage, socketIdOf } from "./socket-hooks.js";
@@ -74,7 +74,7 @@ function runEvent(session, invocation, message) {
   if (hook === "message") return onMessage(session, invocation);
   if (hook === "close") return onClose(session, invocation);
   if (request.method === WAKE) return session.background.wake(invocation);
-  return session.instance().then((instance) => session.alarm.fire(request.body, (info) => instance.alarm(info)));
+  return session.alarm.fire(request.body, () => session.instance());
 }
 
 /** @param {Invocation} invocation */
@@ -95,6 +95,14 @@ export function serveObjects(exported) {
   }
   /** @type {Session | undefined} */
   let resident;
+  let isStubCall = false;
+
+  /** @type {(session: Session, error: Error) => unknown} */
+  function onAbort(session, error) {
+    resident = undefined;
+    // The node would send the body of a socket hook's reply to the client.
+    return session.alarm.takeFailureReply() ?? { headers: NO_HEADERS, body: isStubCall ? encodeMessage({ error }) : NO_BYTES };
+  }
 
   /** @param {import("shardloom:shard/handler@0.1.0").Request} request */
   async function handle(request) {
@@ -109,7 +117,8 @@ export function serveObjects(exported) {
       if (request.method === "key") return { headers: NO_HEADERS, body: encode(`${lookUpKey(classes, request.key)}\n`) };
       expectEvent(invocation);
       message = messageOf(invocation);
-      session = resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined);
+      isStubCall = message !== undefined;
+      session = resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined, onAbort);
     } catch (error) {
       fail(error);
     }
@@ -120,6 +129,8 @@ export function serveObjects(exported) {
       const reply = session.alarm.takeFailureReply() ?? { headers: NO_HEADERS, body };
       return session.background.hasTimeouts ? { ...reply, headers: [...reply.headers, [TIMEOUTS_HEADER, "pending"]] } : reply;
     } catch (error) {
+      // That call already has its reply.
+      if (session.isAborted) return undefined;
       resident = undefined;
       // A trap makes the node retry a timer or a close hook. A rejection gives a caller the message.
       if (invocation.from !== "") fail(error);

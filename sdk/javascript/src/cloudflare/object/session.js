@@ -3,26 +3,35 @@
 import { currentCall } from "../../call.js";
 import { Background } from "../../class/background.js";
 import { log } from "../../log.js";
-import { savepointCount } from "../../sql/transaction.js";
+import { rollBackAll, savepointCount } from "../../sql/transaction.js";
+import { expectCall } from "../../starting.js";
 import { state } from "../../state.js";
 import { env } from "../bindings.js";
 import { DurableObjectId, keyOf, keyOfName } from "../id.js";
 import { Alarm } from "../storage/alarm.js";
-import { isInsideTransaction } from "../storage/database.js";
+import { isInsideTransaction, runKeepingCache } from "../storage/database.js";
+import { resetPragmas } from "../storage/pragmas.js";
+import { unsupported } from "../unsupported.js";
 import { SocketRegistry } from "./sockets.js";
 import { DurableObjectState } from "./state.js";
 
 /** @typedef {Record<string, any>} Instance */
 /** @typedef {new (ctx: DurableObjectState, env: unknown) => Instance} ObjectClass */
+/** @typedef {{ alarmChange: Alarm["change"], outsideWrites: number }} TransactionStart The state outside the database. */
 
 /** The state value with the name, which alarms, socket events and operators cannot derive from the ID. */
 const NAME = "name";
+const OUTSIDE_WRITE = "rolling back a transaction while other code, such as a timeout, has written";
 
 export class Session {
   alarm = new Alarm();
   background = new Background();
   /** Counts the writes that have become part of a transaction that their code does not belong to. */
-  outsideWrites = 0;
+  #outsideWrites = 0;
+  /** @type {TransactionStart | undefined} That of the latest outermost transaction. */
+  #transactionStart;
+  isAborted = false;
+  #onAbort;
   #Class;
   /** @type {Instance | undefined} */
   #instance;
@@ -40,8 +49,10 @@ export class Session {
    * @param {ObjectClass} Class
    * @param {string} key
    * @param {string | undefined} connectingId
+   * @param {(session: Session, error: Error) => unknown} onAbort Returns the reply to the running call.
    */
-  constructor(Class, key, connectingId) {
+  constructor(Class, key, connectingId, onAbort) {
+    this.#onAbort = onAbort;
     this.#Class = Class;
     // An object that was restored under another key has the name of the original.
     if (this.#storedName !== undefined && keyOfName(key.slice(0, key.indexOf("/")), this.#storedName) !== key) this.#storedName = undefined;
@@ -58,7 +69,28 @@ export class Session {
   };
 
   countOutsideWrite() {
-    if (savepointCount > 0 && !isInsideTransaction()) this.outsideWrites++;
+    if (savepointCount > 0 && !isInsideTransaction()) this.#outsideWrites++;
+  }
+
+  /** @returns {TransactionStart} */
+  beginTransaction() {
+    const start = { alarmChange: this.alarm.change, outsideWrites: this.#outsideWrites };
+    if (savepointCount === 0) this.#transactionStart = start;
+    return start;
+  }
+
+  /**
+   * Returns an error if the rollback fails the call.
+   *
+   * @param {TransactionStart} start
+   */
+  noteRollback({ alarmChange, outsideWrites }) {
+    this.alarm.change = alarmChange;
+    if (this.#outsideWrites === outsideWrites) return undefined;
+    // workerd would have postponed those writes. Failing the call keeps them from being acknowledged.
+    const error = unsupported(OUTSIDE_WRITE, "use transactionSync");
+    this.extendCall(Promise.reject(error));
+    return error;
   }
 
   get lacksAlarmHandler() {
@@ -120,5 +152,27 @@ export class Session {
   flush() {
     this.alarm.flush();
     this.sockets.flush();
+  }
+
+  /**
+   * Commits the call at once, and leaves the next event to a new session. The engine cannot stop the code that is still running, but
+   * that code belongs to an ended call, and so can use neither storage, sockets, timeouts nor `fetch`.
+   *
+   * @param {Error} error
+   * @param {boolean} retriesAlarm
+   */
+  abort(error, retriesAlarm) {
+    if (this.isAborted) return;
+    expectCall("an object can be aborted");
+    const failure = savepointCount > 0 && this.#transactionStart && this.noteRollback(this.#transactionStart);
+    if (failure) throw failure;
+    rollBackAll(runKeepingCache);
+    resetPragmas();
+    this.alarm.endAttempt(retriesAlarm ? `the object was aborted: ${error.message}` : undefined);
+    this.sockets.removeAll();
+    this.background.cancelTimeouts();
+    this.flush();
+    this.isAborted = true;
+    currentCall()?.endWith(this.#onAbort(this, error));
   }
 }

@@ -129,6 +129,15 @@ export class SocketRegistry {
     }
   }
 
+  /** Closes all sockets, including one that is connecting. Their close handlers do not run. */
+  removeAll() {
+    for (const { id } of host.all()) askToReconnect(id);
+    for (const [id, socket] of this.#sockets) {
+      stateOf(socket).readyState = READY_STATES.CLOSED;
+      this.remove(id);
+    }
+  }
+
   flush() {
     if (this.#unbound.size > 0) {
       this.#unbound.clear();

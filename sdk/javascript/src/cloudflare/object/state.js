@@ -97,7 +97,13 @@ export class DurableObjectState {
     return null;
   }
 
-  abort() {
-    throw unsupported("ctx.abort");
+  /**
+   * @param {unknown} reason
+   * @param {{ retryAlarm?: boolean }} [options]
+   */
+  abort(reason = "Application called abort() to reset Durable Object.", options = undefined) {
+    const error = Object.assign(new Error(`${reason}`), { durableObjectReset: true });
+    this.#session.abort(error, options?.retryAlarm ?? true);
+    throw error;
   }
 }

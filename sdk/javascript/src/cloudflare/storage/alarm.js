@@ -20,6 +20,8 @@ export class Alarm {
   /** @type {number | null | undefined} The time that this call has set, or null if it has deleted the alarm. */
   change;
   #isRunning = false;
+  /** @type {Attempt | undefined} */
+  #attempt;
   /** @type {{ outcome: "retrying" | "dead-letter", reason: string } | undefined} */
   #failure;
 
@@ -40,27 +42,42 @@ export class Alarm {
   }
 
   /**
-   * Runs the handler in the timer's call. If it throws, its writes commit and the timer is set again. After the
-   * last retry, the node keeps the timer as a dead letter.
+   * Runs the handler in the timer's call. If it throws, its writes commit and the alarm is retried.
    *
    * @param {Uint8Array} body
-   * @param {(info: Attempt & { isRetry: boolean }) => unknown} handler
+   * @param {() => Promise<Record<string, any>>} getInstance
    */
-  async fire(body, handler) {
-    const { scheduledTime, retryCount } = attemptOf(body);
-    // The constructor may have deleted or postponed the alarm.
-    if (this.change === null || (this.change ?? 0) > Date.now()) return;
-    this.change = undefined;
-    this.#isRunning = true;
+  async fire(body, getInstance) {
+    const { scheduledTime, retryCount } = (this.#attempt = attemptOf(body));
+    const instance = await getInstance();
     try {
-      await handler({ scheduledTime, retryCount, isRetry: retryCount > 0 });
+      // The constructor may have deleted or postponed the alarm.
+      if (this.change === null || (this.change ?? 0) > Date.now()) return;
+      this.change = undefined;
+      this.#isRunning = true;
+      await instance.alarm({ scheduledTime, retryCount, isRetry: retryCount > 0 });
     } catch (error) {
-      report("the alarm handler failed", error);
-      const isLast = retryCount >= RETRIES_MAX;
-      this.#failure = { outcome: isLast ? "dead-letter" : "retrying", reason: `alarm() threw ${error instanceof Error ? String(error) : "a value that is not an Error"}` };
-      if (isLast) return;
-      timers.set(ALARM, { after: FIRST_RETRY_MS * 2 ** retryCount }, ALARM, JSON.stringify({ scheduledTime, retryCount: retryCount + 1 }));
+      if (this.#attempt !== undefined) report("the alarm handler failed", error);
+      this.endAttempt(`alarm() threw ${error instanceof Error ? String(error) : "a value that is not an Error"}`);
+    } finally {
+      this.endAttempt();
     }
+  }
+
+  /**
+   * Ends the running attempt, if there is one. A failure sets the timer again. After the last retry, the node keeps the timer as a
+   * dead letter.
+   *
+   * @param {string} [reason] The reason for a failure.
+   */
+  endAttempt(reason) {
+    const attempt = this.#attempt;
+    this.#attempt = undefined;
+    if (attempt === undefined || reason === undefined) return;
+    const { scheduledTime, retryCount } = attempt;
+    const isLast = retryCount >= RETRIES_MAX;
+    this.#failure = { outcome: isLast ? "dead-letter" : "retrying", reason };
+    if (!isLast) timers.set(ALARM, { after: FIRST_RETRY_MS * 2 ** retryCount }, ALARM, JSON.stringify({ scheduledTime, retryCount: retryCount + 1 }));
   }
 
   /** Returns the reply that reports the handler's failure to the node, if it has failed in this call. */

@@ -11,12 +11,15 @@ import { runTransaction } from "../../sql/transaction.js";
 import { unsupported } from "../unsupported.js";
 import { atomically, dropSchema, isInsideTransaction, run, runKeepingCache } from "./database.js";
 import { KeyValueStorage, entriesOf } from "./key-value.js";
+import { resetPragmas } from "./pragmas.js";
 import { SqlStorage } from "./sql.js";
 
 /** @import { Session } from "../object/session.js" */
 
 const USE_HISTORY = "use `shardloom history` and `shardloom restore`";
-const OUTSIDE_WRITE = "rolling back a transaction while other code, such as a timeout, has written";
+const PUT_USAGE =
+  "put() may only be called with a single key-value pair and optional options as put(key, value, options) " +
+  "or with multiple key-value pairs and optional options as put(entries, options)";
 
 /** The methods that the storage shares with its transactions. */
 class Operations {
@@ -53,7 +56,9 @@ class Operations {
    */
   async put(key, value) {
     this.#expectUsable?.("put");
-    if (typeof key === "object" && key !== null) {
+    if (typeof key === "object" && key !== null && !Array.isArray(key)) {
+      // The second argument is then the options. A primitive shows that the object was meant as a key.
+      if (value !== undefined && value !== null && Object(value) !== value) throw new TypeError(PUT_USAGE);
       const entries = Object.entries(key).filter((entry) => entry[1] !== undefined);
       this.#session.countOutsideWrite();
       return atomically(() => entries.forEach((entry) => this.#values.put(...entry)));
@@ -90,20 +95,13 @@ class Operations {
 
 /** @type {(session: Session, body: (transaction: Operations) => unknown) => Promise<unknown>} */
 async function transact(session, body) {
-  const alarmBefore = session.alarm.change;
-  const outsideWritesBefore = session.outsideWrites;
+  const start = session.beginTransaction();
   let isRolledBack = false;
   let hasEnded = false;
   const transaction = new Operations(session, (method) => {
     if (isRolledBack) throw new Error(`Cannot ${method}() on rolled back transaction`);
     if (hasEnded) throw new Error(`Cannot call ${method}() on transaction that has already committed: did you move \`txn\` outside of the closure?`);
   });
-
-  function afterRollback() {
-    session.alarm.change = alarmBefore;
-    // workerd would have postponed those writes. Failing the call keeps them from being acknowledged.
-    if (session.outsideWrites > outsideWritesBefore) session.extendCall(Promise.reject(unsupported(OUTSIDE_WRITE, "use transactionSync")));
-  }
 
   async function runBody() {
     const { savepoint } = context.current;
@@ -112,7 +110,7 @@ async function transact(session, body) {
       if (hasEnded) throw new Error("Cannot call rollback() on transaction that has already committed");
       isRolledBack = true;
       run(`ROLLBACK TO ${savepoint?.name}`);
-      afterRollback();
+      session.noteRollback(start);
     }
     return body(Object.assign(transaction, { rollback }));
   }
@@ -120,7 +118,7 @@ async function transact(session, body) {
   try {
     return await runTransaction(runBody, runKeepingCache);
   } catch (error) {
-    afterRollback();
+    session.noteRollback(start);
     throw error;
   } finally {
     hasEnded = true;
@@ -153,18 +151,19 @@ export class DurableObjectStorage extends Operations {
 
   /** @param {() => unknown} body */
   transactionSync(body) {
-    const alarmBefore = this.#session.alarm.change;
+    const start = this.#session.beginTransaction();
     this.#session.countOutsideWrite();
     try {
       return atomically(body);
     } catch (error) {
-      this.#session.alarm.change = alarmBefore;
+      this.#session.alarm.change = start.alarmChange;
       throw error;
     }
   }
 
   async deleteAll() {
     if (inTransaction()) throw new Error("Cannot call deleteAll() within a transaction");
+    resetPragmas();
     atomically(dropSchema);
     if (manifest.compatibility.deleteAllDeletesAlarm) this.#session.alarm.change = null;
   }
