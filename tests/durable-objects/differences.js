@@ -1,11 +1,6 @@
 // The transcript entries that differ from workerd's, by label. The tests check both values.
 
 export const DIFFERENCES = {
-  "code in a close handler": {
-    workerd: 4001,
-    shardloom: 1005,
-    reason: "The node's close hook does not carry the client's code or reason.",
-  },
   "closes after a lost instance": {
     workerd: [],
     shardloom: [1012],

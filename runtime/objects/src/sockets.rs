@@ -16,8 +16,9 @@ mod hooks;
 use std::ops::Range;
 
 use bytes::Bytes;
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use shardloom_protocol::call::{CALLER, GuestReply};
-use shardloom_protocol::live::{SocketContext, SocketHook, SocketId};
+use shardloom_protocol::live::{CloseFrame, SocketContext, SocketHook, SocketId};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
@@ -33,6 +34,9 @@ use crate::timers::{SOCKETS, Timer, TimerName};
 
 /// The reply header that requests a close notification.
 const WHEN_CLOSED: &str = "shardloom-when-closed";
+/// The header of a close hook that has the close code, a space and the percent-encoded reason. It is absent if
+/// the connection broke.
+const CLOSE_HEADER: &str = "shardloom-close";
 /// Interval between polls of a key's sockets. Each poll writes a batch. Two polls suffice to report a close
 /// within a minute.
 const POLL_INTERVAL_MS: u64 = 20_000;
@@ -44,6 +48,11 @@ const PAGE_ROWS: usize = 500;
 /// Returns the caller identity that the guest sees for a socket's message.
 pub fn sender(socket: SocketId) -> String {
     format!("socket {socket}")
+}
+
+/// Returns the header that passes a close frame to the owner, and from there to the close hook.
+pub fn close_header(CloseFrame { code, reason }: &CloseFrame) -> (String, String) {
+    (CLOSE_HEADER.to_owned(), format!("{code} {}", utf8_percent_encode(reason, NON_ALPHANUMERIC)))
 }
 
 /// Returns the method that a reply asks to have called when the socket closes, unless the reply is an error.
@@ -107,11 +116,12 @@ pub fn list_watched(view: &dyn StateView, key: &str) -> Result<Vec<(SocketId, No
 }
 
 /// Returns the writes that report these sockets as closed, ignoring unwatched ones. The caller must hold the
-/// lock on shared rows.
+/// lock on shared rows. `report_headers` are those of the node's report, and may have a [`close_header`].
 pub fn notify_closed(
     view: &dyn StateView,
     key: &str,
     sockets: &[SocketId],
+    report_headers: &[(String, String)],
     now: u64,
 ) -> Result<InboxUpdate, StateError> {
     let (mut removals, mut messages) = (Vec::new(), Vec::new());
@@ -123,6 +133,7 @@ pub fn notify_closed(
         if let Some(hooks) = hooks {
             headers.push(SocketHook::Close.header());
             headers.extend(hooks.caller.map(|caller| (CALLER.to_owned(), caller)));
+            headers.extend(report_headers.iter().find(|(name, _)| name == CLOSE_HEADER).cloned());
             body = hooks.attachment;
         }
         messages.push((

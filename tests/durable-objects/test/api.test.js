@@ -109,6 +109,22 @@ describe("cloudflare:workers", () => {
     return { echoes, closedByObject, closedByClient: await ada.nextJson() };
   }));
 
+  it("tells a close handler how its socket has ended", () => comparison.check(async (endpoint) => {
+    const witness = await join(endpoint, "closes?tag=witness");
+    const endings = {
+      "with a reason": (socket) => socket.close(4001, "adiós, 100%"),
+      "without a code": (socket) => socket.close(),
+      dropped: (socket) => socket.terminate(),
+    };
+    const transcript = {};
+    for (const [label, end] of Object.entries(endings)) {
+      end((await join(endpoint, "closes?tag=guest")).socket);
+      const { code, reason, wasClean } = await witness.nextJson();
+      transcript[label] = { code, reason, wasClean };
+    }
+    return transcript;
+  }));
+
   it("keeps hibernating sockets across a failover", async () => {
     const name = await comparison.deployment.remoteName("Room", "failover");
     await comparison.check(async (endpoint, faults) => {

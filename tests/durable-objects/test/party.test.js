@@ -25,8 +25,8 @@ async function chat(endpoint, party) {
   const summary = await endpoint.json(path);
   await sleep(IDLE_MS);
   ada.socket.close(4001);
-  const { code, ...departure } = await bob.nextJson();
-  return { messages, summary, departure, "code in a close handler": code, closed: await ada.next() };
+  const departure = await bob.nextJson();
+  return { messages, summary, departure, closed: await ada.next() };
 }
 
 function openDocument(test, endpoint, name) {

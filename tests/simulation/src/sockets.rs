@@ -134,7 +134,7 @@ impl SocketSimulation {
     }
 
     fn report_closed(&mut self, closed_sockets: &[SocketId], alarm: Option<Write>) -> Result<(), Violation> {
-        let mut batch = sockets::notify_closed(self.log.rows(), KEY, closed_sockets, 0)?.writes;
+        let mut batch = sockets::notify_closed(self.log.rows(), KEY, closed_sockets, &[], 0)?.writes;
         if !self.rules.is_enabled(Rule::EndWithItsRow) {
             self.log.write(batch.extract_if(.., |write| !write.key.starts_with(&WATCHED)).collect());
         }

@@ -134,7 +134,7 @@ export class WebSocket extends EventTarget {
   }
 
   close(code = 1000, reason = "") {
-    // Close handlers commonly pass on the code that they received, which is 1005.
+    // Close handlers commonly pass on the code that they received, which can be 1005 or 1006.
     if (this.readyState !== READY_STATES.OPEN) return;
     if (!isSendable(code)) throw new DOMException(`Invalid WebSocket close code: ${code}.`, "InvalidAccessError");
     this.#state.readyState = READY_STATES.CLOSING;

@@ -39,9 +39,9 @@ export class Room extends DurableObject {
     }));
   }
 
-  webSocketClose(socket) {
+  webSocketClose(socket, code, reason, wasClean) {
     const sockets = this.ctx.getWebSockets();
-    const departure = { left: this.ctx.getTags(socket), readyState: socket.readyState, listed: sockets.length };
+    const departure = { left: this.ctx.getTags(socket), readyState: socket.readyState, listed: sockets.length, code, reason, wasClean };
     for (const other of sockets) if (other !== socket) other.send(JSON.stringify(departure));
   }
 }

@@ -12,14 +12,14 @@ impl AuthorizedCall<'_> {
     /// Deletes the rows of closed sockets, and enqueues a message for each (rule 43).
     pub(super) async fn handle_closed_sockets(&self, closed_sockets: &ClosedSockets) -> CallCompletion {
         let (key, now) = (self.key(), self.cluster_time_ms_or_zero());
+        let headers = &self.input.request.headers;
         let shared_change: SharedRowsChange<'_> = Box::new(move |view, shared_change| {
             Ok(match closed_sockets {
-                ClosedSockets::Noticed(socket) => {
-                    shared_change.track_change(view, sockets::notify_closed(view, key, &[*socket], now)?)?
-                }
+                ClosedSockets::Noticed(socket) => shared_change
+                    .track_change(view, sockets::notify_closed(view, key, &[*socket], headers, now)?)?,
                 ClosedSockets::Found(found) => {
-                    let mut writes =
-                        shared_change.track_change(view, sockets::notify_closed(view, key, found, now)?)?;
+                    let mut writes = shared_change
+                        .track_change(view, sockets::notify_closed(view, key, found, &[], now)?)?;
                     writes.push(sockets::reschedule_poll(view, key, found, now)?);
                     writes
                 }

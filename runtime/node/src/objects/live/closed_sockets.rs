@@ -2,11 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
 use shardloom_objects::sockets::{self, CLOSES_PER_BATCH_MAX};
 use shardloom_objects::timer_scheduler::WorkloadShard;
-use shardloom_protocol::live::{ClosedSockets, ObjectName, SocketId};
+use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::live::{CloseFrame, ClosedSockets, ObjectName, SocketId};
 use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 
@@ -16,9 +19,17 @@ use crate::objects::internal_call;
 use crate::server::NodeServer;
 
 /// Notifies the owner that a socket on this node has closed. If that fails, the owner detects it by itself.
-pub async fn notify_closed(server: &NodeServer, ObjectName { workload, key }: ObjectName, socket: SocketId) {
+pub async fn notify_closed(
+    server: &NodeServer,
+    ObjectName { workload, key }: ObjectName,
+    socket: SocketId,
+    frame: Option<&CloseFrame>,
+) {
+    let headers = Vec::from_iter(frame.map(sockets::close_header));
+    let request = GuestRequest { key, method: String::new(), headers, body: Bytes::new(), http: None };
+    let timeout = Duration::from_millis(server.timings.call_default_ms);
     let kind = CallKind::SocketsClosed(Arc::new(ClosedSockets::Noticed(socket)));
-    if let Err(problem) = internal_call::run(server, &workload, &key, kind).await {
+    if let Err(problem) = internal_call::send(server, &workload, request, kind, timeout).await {
         tracing::debug!(%socket, problem.detail, "failed to notify the owner of a closed WebSocket");
     }
 }

@@ -18,8 +18,8 @@ import { takeFiniteBody } from "./finite-body.js";
 const PROTOCOL = "sec-websocket-protocol";
 /** A rejected socket closes with this code plus the response's status. */
 const REJECTION_BASE = 4000;
-/** The node does not report the client's code. */
-const NO_STATUS = 1005;
+/** The event for a connection that has ended without a close frame. */
+const DISCONNECT = { code: 1006, reason: "WebSocket disconnected without sending Close frame.", wasClean: false };
 
 /** @type {(invocation: Invocation) => import("../wire.js").RequestHead & { protocol?: string }} */
 const handshakeOf = (invocation) => JSON.parse(invocation.params.handshake ?? "");
@@ -79,16 +79,23 @@ export function onMessage(session, invocation) {
   connection?.send(autoResponse.response);
 }
 
+/** @param {Invocation} invocation */
+function closeOf(invocation) {
+  const [code, reason = ""] = invocation.header("shardloom-close")?.split(" ") ?? [];
+  return code === undefined ? DISCONNECT : { code: Number(code), reason: decodeURIComponent(reason), wasClean: true };
+}
+
 /** @type {(session: Session, invocation: Invocation) => Promise<void>} */
 export async function onClose(session, invocation) {
   const id = socketIdOf(invocation);
   const socket = session.sockets.find(id);
   if (socket === undefined) return;
   const state = stateOf(socket);
+  const close = closeOf(invocation);
   session.sockets.beginClose(socket);
   state.readyState = state.record.tags && state.readyState === READY_STATES.OPEN ? READY_STATES.CLOSING : READY_STATES.CLOSED;
-  if (state.record.tags) await runHandler(session, "webSocketClose", [socket, NO_STATUS, "", true]);
-  else dispatch(socket, new CloseEvent("close", { code: NO_STATUS, wasClean: true }));
+  if (state.record.tags) await runHandler(session, "webSocketClose", [socket, close.code, close.reason, close.wasClean]);
+  else dispatch(socket, new CloseEvent("close", close));
   state.readyState = READY_STATES.CLOSED;
   session.sockets.remove(id);
 }

@@ -132,6 +132,11 @@ impl CloseReason {
         CloseReason::new(CloseCode::Restart, "reconnect and reload the state")
     }
 
+    /// Returns the frame as a close hook sees it.
+    pub(super) fn to_frame(&self) -> CloseFrame {
+        CloseFrame { code: self.code.unwrap_or(CloseCode::Status).into(), reason: self.text.clone() }
+    }
+
     pub(super) fn payload(&self) -> Bytes {
         let with_code = |code| [&u16::from(code).to_be_bytes(), self.text.as_bytes()].concat();
         self.code.map(with_code).unwrap_or_default().into()

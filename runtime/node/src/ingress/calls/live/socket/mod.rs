@@ -18,13 +18,13 @@ mod writer;
 use std::future::pending;
 use std::io::Cursor;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
 use shardloom_objects::limits::WriteLimits;
-use shardloom_protocol::live::SocketId;
+use shardloom_protocol::live::{CloseFrame, SocketId};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -84,10 +84,15 @@ pub(crate) async fn serve(
         (mpsc::channel(QUEUED_BYTES_MAX / MESSAGE_BYTES_MIN), mpsc::channel(1));
     let stop_calls = CancellationToken::new();
     let executor = MessageExecutor::new(&subscription, socket, stop_calls.clone());
+    // The first close frame of the client or the handler.
+    let close_frame = OnceLock::new();
     let relay = async {
         let ((ping_sender, pings), (end_sender, read_end)) = (mpsc::channel(1), oneshot::channel());
         let read = async {
             let end = with_own_waker(pin!(read_messages(&mut reader, &request, queue, ping_sender))).await;
+            if let ReadEnd::Closed(reason) = &end {
+                close_frame.get_or_init(|| reason.to_frame());
+            }
             let is_disconnected = end == ReadEnd::Disconnected;
             let _ = end_sender.send(end);
             // After a close frame, the connection's write timeout ends a writer that is stuck.
@@ -95,9 +100,9 @@ pub(crate) async fn serve(
         };
         let outbox = Outbox::new(replies, pings, read_end);
         let reason = tokio::select! {
-            reason = write_messages(&mut writer, subscription, socket, first, outbox, stop_calls) => {
-                reason.ok().flatten()
-            }
+            reason = write_messages(
+                &mut writer, subscription, socket, first, outbox, stop_calls, &close_frame,
+            ) => reason.ok().flatten(),
             // The writer is stuck, because the client does not read.
             () = read => None,
         };
@@ -111,7 +116,7 @@ pub(crate) async fn serve(
         // Unregister only after the last call: from here on, the owner may detect the close by itself.
         drop(open);
         if is_watched {
-            Box::pin(notify_closed(&request.server, request.object(), socket)).await;
+            Box::pin(notify_closed(&request.server, request.object(), socket, close_frame.get())).await;
         }
     };
     tokio::join!(relay, execute);
@@ -160,6 +165,7 @@ async fn write_messages(
     first: Option<Message>,
     mut outbox: Outbox,
     stop_calls: CancellationToken,
+    close_frame: &OnceLock<CloseFrame>,
 ) -> std::io::Result<Option<CloseReason>> {
     // No frame may overtake the reply to the connect hook.
     let (mut awaits_connect_reply, mut has_connected) = (subscription.has_hooks, false);
@@ -176,7 +182,7 @@ async fn write_messages(
                     writer.send(reply).await?;
                 }
                 Output::Reply(Err(reason)) => return Ok(Some(reason)),
-                Output::End(ReadEnd::Close(reason)) => break reason,
+                Output::End(ReadEnd::Closed(reason) | ReadEnd::Rejected(reason)) => break reason,
                 Output::End(ReadEnd::Disconnected) => return Ok(None),
             },
             Some(update) = updates.next(), if !(has_connected && awaits_connect_reply) => match update {
@@ -186,7 +192,10 @@ async fn write_messages(
                 SubscriptionUpdate::Closed(other) if other != socket => {}
                 SubscriptionUpdate::Heartbeat(_) => {}
                 SubscriptionUpdate::Connected => has_connected = true,
-                SubscriptionUpdate::Close(frame) => break frame.into(),
+                SubscriptionUpdate::Close(frame) => {
+                    close_frame.get_or_init(|| frame.clone());
+                    break frame.into();
+                }
                 SubscriptionUpdate::State(..) | SubscriptionUpdate::Closed(_) => break CloseReason::reload(),
                 SubscriptionUpdate::End(end) => break end.into(),
             },

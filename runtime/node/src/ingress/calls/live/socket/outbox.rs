@@ -62,7 +62,9 @@ impl Outbox {
                 }
                 if close_answer.is_none() {
                     match Pin::new(&mut *read_end).poll(context) {
-                        Poll::Ready(Ok(close @ ReadEnd::Close(_))) => *close_answer = Some(close),
+                        Poll::Ready(Ok(close @ (ReadEnd::Closed(_) | ReadEnd::Rejected(_)))) => {
+                            *close_answer = Some(close)
+                        }
                         Poll::Ready(_) => return Poll::Ready(Output::End(ReadEnd::Disconnected)),
                         Poll::Pending => {}
                     }

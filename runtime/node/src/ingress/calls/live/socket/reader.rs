@@ -39,8 +39,10 @@ pub(super) enum Incoming {
 /// The reason why there is nothing more to read.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ReadEnd {
-    /// The client closed the socket or broke a rule, and gets this close frame.
-    Close(CloseReason),
+    /// The client has sent this close frame, and gets it back.
+    Closed(CloseReason),
+    /// The client broke a rule, and gets this close frame.
+    Rejected(CloseReason),
     Disconnected,
 }
 
@@ -120,7 +122,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
         let (start, limit) = (message.data.len(), message.bytes_max);
         if length > (limit - start) as u64 {
             let reason = format!("the message exceeds {limit} bytes (`event_bytes`)");
-            return Err(ReadEnd::Close(CloseReason::new(CloseCode::Size, reason)));
+            return Err(ReadEnd::Rejected(CloseReason::new(CloseCode::Size, reason)));
         }
         let end = start + length as usize;
         if end > UNRESERVED_BYTES_MAX && message.reservation.is_none() {
@@ -242,28 +244,28 @@ fn unmask(data: &mut [u8], mut mask: [u8; 4], offset: usize) {
 fn answer_close(payload: &[u8]) -> ReadEnd {
     let Some((code, reason)) = payload.split_first_chunk() else {
         return if payload.is_empty() {
-            ReadEnd::Close(CloseReason::EMPTY)
+            ReadEnd::Closed(CloseReason::EMPTY)
         } else {
             violation("a close code is cut off")
         };
     };
     match (CloseCode::from(u16::from_be_bytes(*code)), str::from_utf8(reason)) {
         (code, _) if !code.is_allowed() => violation("the close code is not valid"),
-        (code, Ok(reason)) => ReadEnd::Close(CloseReason::new(code, reason)),
+        (code, Ok(reason)) => ReadEnd::Closed(CloseReason::new(code, reason)),
         (_, Err(_)) => invalid_text(),
     }
 }
 
 fn violation(reason: &str) -> ReadEnd {
-    ReadEnd::Close(CloseReason::new(CloseCode::Protocol, reason))
+    ReadEnd::Rejected(CloseReason::new(CloseCode::Protocol, reason))
 }
 
 fn invalid_text() -> ReadEnd {
-    ReadEnd::Close(CloseReason::new(CloseCode::Invalid, "text must be UTF-8"))
+    ReadEnd::Rejected(CloseReason::new(CloseCode::Invalid, "text must be UTF-8"))
 }
 
 fn silence() -> ReadEnd {
-    ReadEnd::Close(CloseReason::new(CloseCode::Restart, "timed out waiting for the client"))
+    ReadEnd::Rejected(CloseReason::new(CloseCode::Restart, "timed out waiting for the client"))
 }
 
 #[cfg(test)]
@@ -303,7 +305,7 @@ mod tests {
 
     fn code(end: ReadEnd) -> Option<u16> {
         match end {
-            ReadEnd::Close(reason) => reason.code.map(u16::from),
+            ReadEnd::Closed(reason) | ReadEnd::Rejected(reason) => reason.code.map(u16::from),
             ReadEnd::Disconnected => None,
         }
     }
