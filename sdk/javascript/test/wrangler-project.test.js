@@ -202,7 +202,7 @@ test("the name in shardloom.toml gets the environment's suffix", () => {
 test("bindings that are only under env need a selection", () => {
   const { durable_objects } = CONFIG;
   const project = new Project({ durable_objects: undefined, env: { staging: { durable_objects }, docs: {}, live: { durable_objects } } });
-  assert.throws(() => project.generate(), /durable_objects is only under env: set CLOUDFLARE_ENV to one of staging, live$/);
+  assert.throws(() => project.generate(), /durable_objects is only under env: pass --env with one of staging, live$/);
   assert.deepEqual(project.select("live").worker().namespaces, { ROOMS: "Room" });
   assert.deepEqual(project.select("").worker().namespaces, {});
 });
@@ -234,6 +234,15 @@ test("a file can select the environment", () => {
   const unselected = [{ ".env": "# CLOUDFLARE_ENV=staging\n" }, { ".env/pyvenv.cfg": "" }, { ".env": contents[0], ".env.local": "CLOUDFLARE_ENV=\n" }];
   for (const files of unselected) assert.equal(new Project({}, files).worker().name, "chat");
   assert.equal(new Project({}, { ".env": contents[0] }).select("live").worker().name, "chat-live");
+});
+
+test("only development reads local secrets, from the files that Wrangler prefers", () => {
+  const files = [".dev.vars.staging", ".dev.vars", ".env.staging.local", ".env.staging", ".env.local", ".env"];
+  for (const [index, preferred] of files.entries()) {
+    const project = new Project({}, Object.fromEntries(files.slice(index).map((file) => [file, `\ufeffKEY="${file} #1"\r\n`]))).select("staging");
+    assert.deepEqual(generateProject(project.root, project.output, { variables: project.env, isDev: true }).secrets, { KEY: `${preferred} #1` });
+    assert.deepEqual(project.generate().secrets, {});
+  }
 });
 
 test("the custom build runs first, with Wrangler's directory and variables", () => {

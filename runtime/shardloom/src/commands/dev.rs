@@ -69,6 +69,9 @@ pub(super) struct Dev {
     /// directory.
     #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = ".")]
     watch: Option<PathBuf>,
+    /// Environment of a Wrangler project. Defaults to `CLOUDFLARE_ENV`.
+    #[arg(long, value_name = "NAME", requires = "watch")]
+    env: Option<String>,
 }
 
 impl Dev {
@@ -93,7 +96,11 @@ impl Dev {
     fn run_in(&self, data: &Path) -> anyhow::Result<String> {
         // Check the watched directory and the ports before starting anything, so that errors are reported
         // immediately.
-        let watch = self.watch.clone().map(ProjectWatcher::new).transpose()?;
+        let watch = self
+            .watch
+            .clone()
+            .map(|directory| ProjectWatcher::new(directory, self.env.clone()))
+            .transpose()?;
         let home = DevHome::open(data, self.http_port, self.nodes)?;
         dev_members::check_directories(&home)?;
         let mut cluster = DevCluster::new(&home)?;

@@ -1,8 +1,8 @@
-// Reads the `.env` files that Wrangler adds to its own environment variables.
+// Reads the `.env` files that Wrangler adds to its own environment variables, and the secrets for development.
 
 /// <reference types="node" />
 
-import { statSync } from "node:fs";
+import { existsSync, statSync } from "node:fs";
 import { join } from "node:path";
 
 import { readTextFile } from "../text-files.js";
@@ -40,4 +40,16 @@ export function variablesOf(root, processVariables, environment) {
     variables[name] = text.replace(REFERENCE, (match, bare, braced, fallback = "") => (match === "\\$" ? "$" : variables[bare ?? braced] || fallback));
   }
   return variables;
+}
+
+/**
+ * Returns the secrets that `wrangler dev` reads: those of one `.dev.vars` file, or else of the `.env` files.
+ *
+ * @param {string} root
+ * @param {string | undefined} environment
+ */
+export function localSecretsOf(root, environment) {
+  const files = [...(environment ? [`.dev.vars.${environment}`] : []), ".dev.vars"];
+  const path = files.map((file) => join(root, file)).find((candidate) => existsSync(candidate));
+  return path === undefined ? variablesOf(root, {}, environment) : Object.fromEntries(readAssignments(path));
 }

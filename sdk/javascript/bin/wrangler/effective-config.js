@@ -7,7 +7,7 @@ import { checkUnselected, environmentOf } from "./environment.js";
 import { expectNoVitePlugin, followRedirect } from "./redirect.js";
 
 /**
- * Returns the fields, the directory that their paths start from, and the name of their environment.
+ * Returns the fields, the directory that their paths start from, the name of their environment, and whether they have a build command.
  *
  * @param {string} root The directory of the Wrangler file.
  * @param {object} context
@@ -35,5 +35,5 @@ export function effectiveConfig(root, { variables, skipsBuild, hasOwnAssets, not
 
   const effective = generated ?? { config: written, directory: root, environment: selected || undefined };
   if (selected === undefined && effective.environment === undefined) checkUnselected(file, effective.config, notes);
-  return effective;
+  return { ...effective, hasCustomBuild: Boolean(buildCommandOf(written) || buildCommandOf(effective.config)) };
 }

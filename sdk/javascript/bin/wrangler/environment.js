@@ -28,7 +28,7 @@ export function environmentOf(file, name, notes) {
     notes.push(`${file.file} has no environments, so ${name} changes only the Worker's name`);
     return new Table({ ...topLevel.values, name: workerName }, label);
   }
-  if (!environments.keys.includes(name)) throw environments.error(name, `is missing: set CLOUDFLARE_ENV to one of ${environments.keys.join(", ")}`);
+  if (!environments.keys.includes(name)) throw environments.error(name, `is missing: pass --env with one of ${environments.keys.join(", ")}`);
 
   const own = environments.table(name).without(TOP_LEVEL_ONLY);
   const lost = NOT_INHERITED.filter((field) => !own.keys.includes(field) && topLevel.keys.includes(field) && !isEmpty(topLevel.values[field]));
@@ -47,6 +47,6 @@ export function checkUnselected(file, config, notes) {
   const environments = file.table("env");
   if (environments.keys.length === 0) return;
   const complete = environments.keys.filter((name) => hasNamespaces(environments.table(name)));
-  if (complete.length > 0 && !hasNamespaces(config)) throw file.error("durable_objects", `is only under env: set CLOUDFLARE_ENV to one of ${complete.join(", ")}`);
-  notes.push(`using the top-level environment; CLOUDFLARE_ENV selects one of ${environments.keys.join(", ")}`);
+  if (complete.length > 0 && !hasNamespaces(config)) throw file.error("durable_objects", `is only under env: pass --env with one of ${complete.join(", ")}`);
+  notes.push(`using the top-level environment; --env selects one of ${environments.keys.join(", ")}`);
 }

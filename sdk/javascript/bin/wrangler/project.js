@@ -14,6 +14,7 @@ import { classesOf } from "./classes.js";
 import { compatibilityOf } from "./compatibility.js";
 import { readConfigFile } from "./config-file.js";
 import { deployOptionsOf } from "./deploy-options.js";
+import { localSecretsOf } from "./dotenv.js";
 import { effectiveConfig } from "./effective-config.js";
 import { checkFields } from "./fields.js";
 
@@ -98,18 +99,19 @@ function bundlingOf(config, notes) {
  * @param {Record<string, string>} [options.flagConfig] The values of `--config`. They are only checked here; the CLI applies them.
  * @param {import("./dotenv.js").Variables} [options.variables] The environment variables.
  * @param {boolean} [options.skipsBuild]
+ * @param {boolean} [options.isDev] Whether to return the local secrets.
  */
-export function generateProject(root, output, { flagConfig = {}, variables = {}, skipsBuild = false } = {}) {
+export function generateProject(root, output, { flagConfig = {}, variables = {}, skipsBuild = false, isDev = false } = {}) {
   const previous = readManifest(output);
   if (root === output) throw new Error("the generated project would overwrite your files: run `shardloom build` instead");
   const overrides = readConfigFile(join(root, "shardloom.toml")).only(["name", "deploy", "gateway"]);
   /** @type {string[]} */
   const notes = [];
   const hasOwnAssets = overrides.table("gateway").keys.includes("assets");
-  const { config, directory: base, environment } = effectiveConfig(root, { variables, skipsBuild, hasOwnAssets, notes });
+  const { config, directory: base, environment, hasCustomBuild } = effectiveConfig(root, { variables, skipsBuild, hasOwnAssets, notes });
   const name = nameOf(config, overrides, environment);
   const workload = `${name}-objects`;
-  const secretFiles = [".dev.vars", ".env"].filter((file) => existsSync(join(root, file)));
+  const secretFiles = [".dev.vars", ".env"].filter((file) => !isDev && existsSync(join(root, file)));
   for (const file of secretFiles) notes.push(`secrets in ${file} are not deployed: set them on ${name} with \`shardloom secrets\``);
   const isRenamed = previous && previous.environment === environment && previous.workload !== workload;
   if (isRenamed) notes.push(`the name has changed, so ${workload} does not have the objects of ${previous.workload}`);
@@ -166,5 +168,6 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
       `export const handler = serveObjects({ ${classes.join(", ")} });`,
     ]),
   };
-  return { files, components: [`${name}.wasm`, `objects/${workload}.wasm`], assetsToCopy, notes };
+  const secrets = isDev ? localSecretsOf(root, environment) : {};
+  return { files, components: [`${name}.wasm`, `objects/${workload}.wasm`], assetsToCopy, secrets, hasCustomBuild, notes };
 }

@@ -14,6 +14,7 @@ use super::application::{BuiltWorkload, describe_interruption};
 use super::application_guard::{COPY_ADVICE, guard_application};
 use super::{differences, label_notice};
 use crate::client::Client;
+use crate::commands::develop::build::wrangler::Purpose;
 use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component, wrangler};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
@@ -54,6 +55,9 @@ pub struct Deploy {
     /// Deploy the existing components of projects without rebuilding them.
     #[arg(long)]
     no_build: bool,
+    /// Environment of a Wrangler project. Defaults to `CLOUDFLARE_ENV`.
+    #[arg(long, value_name = "NAME")]
+    env: Option<String>,
     /// Workload name. Defaults to the name of the project or file.
     #[arg(long)]
     name: Option<String>,
@@ -182,7 +186,9 @@ impl Deploy {
         let mut shard_function = self.shard_function.clone();
         let mut workloads = Vec::new();
         let (name, component, options) = if self.file.is_dir() {
-            let root = wrangler::project_directory(&self.file, &flags).context(NOT_DEPLOYED)?;
+            let purpose = if self.no_build { Purpose::DeployBuilt } else { Purpose::Build };
+            let prepared = wrangler::prepare(&self.file, self.env.as_deref(), &flags, purpose);
+            let root = prepared.context(NOT_DEPLOYED)?.root;
             let mut listed = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
             let (directory, project) = listed.pop().context("there is no project")?;
             let name = self.name.clone().unwrap_or_else(|| project.name.clone());
@@ -209,6 +215,7 @@ impl Deploy {
             shard_function = shard_function.or_else(|| project.shard_function_path(&directory));
             (name, component, project.deploy.merge(flags)?)
         } else {
+            wrangler::check_environment(&self.file, self.env.as_deref())?;
             (self.name.clone().map_or_else(|| name_from_file(&self.file), Ok)?, self.file.clone(), flags)
         };
         workloads.push(

@@ -6,11 +6,13 @@ use std::time::{Duration, Instant, SystemTime};
 
 use shardloom_api::Code;
 use shardloom_api::manifest::{InheritedField, Manifest};
+use shardloom_api::secrets::{self, SecretsChange};
 
 use super::application::BuiltWorkload;
 use super::deploy::format_result;
 use super::differences;
-use crate::client::{Client, ClientError};
+use crate::client::{Client, ClientError, LONG_TIMEOUT};
+use crate::commands::develop::build::wrangler::{PreparedProject, Purpose};
 use crate::commands::develop::build::{BuildPolicy, assets, project_components, wrangler};
 use crate::deploy_options::DeployOptions;
 use crate::output;
@@ -25,6 +27,8 @@ const BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// Watches a project directory.
 pub struct ProjectWatcher {
     directory: PathBuf,
+    /// The environment of a Wrangler project.
+    environment: Option<String>,
     /// Fingerprint of the source at the last build.
     built: Option<SourceFingerprint>,
     /// Set if deploying the last build failed with a transient error.
@@ -33,6 +37,10 @@ pub struct ProjectWatcher {
     pending: VecDeque<BuiltWorkload>,
     /// The last deploy of each workload, with the modification times of its components.
     deployed: BTreeMap<String, (BuiltWorkload, ComponentTimes)>,
+    /// The local secrets of a Wrangler project, as of the last build.
+    secrets: BTreeMap<String, String>,
+    /// The secrets that the cluster has received.
+    deployed_secrets: BTreeMap<String, String>,
 }
 
 type ComponentTimes = [Option<SystemTime>; 2];
@@ -66,16 +74,20 @@ struct SourceFingerprint {
 
 impl ProjectWatcher {
     /// Creates a watcher. Fails if `directory` is not a workload project.
-    pub fn new(directory: PathBuf) -> anyhow::Result<ProjectWatcher> {
+    pub fn new(directory: PathBuf, environment: Option<String>) -> anyhow::Result<ProjectWatcher> {
+        wrangler::check_environment(&directory, environment.as_deref())?;
         if !wrangler::is_project(&directory) {
             Project::open_as(&directory, ProjectKind::Workload)?;
         }
         Ok(ProjectWatcher {
             directory,
+            environment,
             built: None,
             retry: None,
             pending: VecDeque::new(),
             deployed: BTreeMap::new(),
+            secrets: BTreeMap::new(),
+            deployed_secrets: BTreeMap::new(),
         })
     }
 
@@ -99,8 +111,16 @@ impl ProjectWatcher {
         }
     }
 
-    fn build(&self) -> anyhow::Result<VecDeque<BuiltWorkload>> {
-        let root = wrangler::project_directory(&self.directory, &DeployOptions::default())?;
+    fn build(&mut self) -> anyhow::Result<VecDeque<BuiltWorkload>> {
+        let flags = DeployOptions::default();
+        let prepared =
+            wrangler::prepare(&self.directory, self.environment.as_deref(), &flags, Purpose::Develop);
+        // The output of the project's own command must not start another build, even if it has failed.
+        if prepared.as_ref().map_or(true, |prepared| prepared.has_custom_build) {
+            self.built = Some(fingerprint(&self.directory));
+        }
+        let PreparedProject { root, secrets, .. } = prepared?;
+        self.secrets = secrets;
         let projects = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
         // A project that has only code is rebuilt on every save, because it may depend on untracked files.
         let policy = match &projects[..] {
@@ -131,6 +151,7 @@ impl ProjectWatcher {
 
     /// Deploys the pending workloads that have changed.
     fn try_deploy(&mut self, client: &Client) -> anyhow::Result<()> {
+        self.deploy_secrets(client)?;
         while let Some(workload) = self.pending.front() {
             let files = [Some(&*workload.component), workload.shard_function_file()];
             let record = (workload.clone(), files.map(|file| file?.metadata().ok()?.modified().ok()));
@@ -147,6 +168,23 @@ impl ProjectWatcher {
             }
             self.pending.pop_front();
         }
+        Ok(())
+    }
+
+    /// Sets the secrets on the Worker, which is the last workload. Its objects read them too.
+    fn deploy_secrets(&mut self, client: &Client) -> anyhow::Result<()> {
+        let Some(worker) = self.pending.back().filter(|_| self.secrets != self.deployed_secrets) else {
+            return Ok(());
+        };
+        let removed = self.deployed_secrets.keys().filter(|name| !self.secrets.contains_key(*name));
+        let change = SecretsChange {
+            set: self.secrets.clone(),
+            remove: removed.cloned().collect(),
+            ..SecretsChange::default()
+        };
+        client.request(&secrets::CHANGE, &worker.name, &(), &change, LONG_TIMEOUT)?;
+        output::print_stdout(format!("{} has {} local secret(s)", worker.name, self.secrets.len()));
+        self.deployed_secrets = change.set;
         Ok(())
     }
 
@@ -193,6 +231,9 @@ fn fingerprint(directory: &Path) -> SourceFingerprint {
     let mut watched = watched_files(directory);
     for listed in Project::open(directory).into_iter().flat_map(|project| project.gateway.workloads) {
         watched.extend(watched_files(&directory.join(listed)));
+    }
+    if wrangler::is_project(directory) {
+        watched.extend(wrangler::variable_files(directory));
     }
     let mut fingerprint = SourceFingerprint::default();
     for file in watched {
@@ -303,7 +344,7 @@ mod tests {
             serve(vec![CHECKED, (200, "{}"), (503, NO_LEADER), CHECKED, (200, "{}"), (200, DEPLOYED)]);
         let client = Client::open(&[server], Some("token".into()), None).unwrap();
 
-        let mut watch = ProjectWatcher::new(directory.path().to_owned()).unwrap();
+        let mut watch = ProjectWatcher::new(directory.path().to_owned(), None).unwrap();
         watch.built = Some(fingerprint(directory.path()));
         watch.pending.extend(BuiltWorkload::new(
             "g".into(),

@@ -90,8 +90,6 @@ export function serveObjects(exported) {
   const classes = new Map(Object.entries(exported));
   for (const [name, Class] of classes) {
     if (typeof Class !== "function") throw new TypeError(`the export ${name} is not a class`);
-    // The bundler renames some classes, but libraries derive routes from their names.
-    if (Class.name.replace(/^_|\d+$/g, "") === name.replace(/\d+$/, "")) Object.defineProperty(Class, "name", { value: name });
   }
   /** @type {Session | undefined} */
   let resident;

@@ -1,10 +1,9 @@
 //! Builds TypeScript and JavaScript projects: the SDK's script bundles the source and embeds it in QuickJS.
 
-use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, bail, ensure};
+use anyhow::bail;
 use parking_lot::Mutex;
 
 use super::WIT;
@@ -78,13 +77,11 @@ pub(super) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
     Ok(root.to_owned())
 }
 
-/// Runs one of the SDK's scripts in a project that has its own `package.json`.
-pub(super) fn run_script(directory: &Path, script: &str, arguments: &[&OsStr]) -> anyhow::Result<()> {
+/// Returns the command for one of the SDK's scripts, in a project that has its own `package.json`.
+pub(super) fn script(directory: &Path, name: &str) -> anyhow::Result<Command> {
     let mut node = isolated_tool("node", &install(directory)?);
-    let status =
-        node.arg(format!("{SCRIPTS}/{script}")).args(arguments).status().context("cannot start Node.js")?;
-    ensure!(status.success(), "see the error above");
-    Ok(())
+    node.arg(format!("{SCRIPTS}/{name}"));
+    Ok(node)
 }
 
 fn isolated_tool(program: &str, directory: &Path) -> Command {

@@ -43,11 +43,16 @@ pub struct Build {
     /// Project directory.
     #[arg(default_value = ".")]
     directory: PathBuf,
+    /// Environment of a Wrangler project. Defaults to `CLOUDFLARE_ENV`.
+    #[arg(long, value_name = "NAME")]
+    env: Option<String>,
 }
 
 impl Build {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let root = wrangler::project_directory(&self.directory, &DeployOptions::default())?;
+        let flags = DeployOptions::default();
+        let root =
+            wrangler::prepare(&self.directory, self.env.as_deref(), &flags, wrangler::Purpose::Build)?.root;
         let project = Project::open(&root)?;
         for (directory, project) in project.clone().with_listed(&root)? {
             build(&directory, &project)?;

@@ -1,9 +1,11 @@
 //! Translates a Wrangler project to a gateway project, with a script of the JavaScript SDK.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
+use serde::Deserialize;
 use shardloom_api::text::decode;
 
 use super::fingerprint::BuildStatus;
@@ -13,9 +15,31 @@ use crate::commands::develop::sdk;
 use crate::deploy_options::DeployOptions;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind};
 use crate::sdk_files::{FileSet, contents};
+use crate::source::SourceFile;
 
 const CONFIG_FILES: [&str; 3] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
 const GENERATED_DIRECTORY: &str = ".shardloom/wrangler";
+
+/// The reason for translating a project.
+#[derive(Clone, Copy)]
+pub(crate) enum Purpose {
+    Build,
+    /// Skips the command in the field `build`.
+    DeployBuilt,
+    /// Also reads the local secrets.
+    Develop,
+}
+
+/// A project that is ready to build.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct PreparedProject {
+    #[serde(skip)]
+    pub(crate) root: PathBuf,
+    /// Whether the project has a build command of its own, which may write to its directory.
+    pub(crate) has_custom_build: bool,
+    pub(crate) secrets: BTreeMap<String, String>,
+}
 
 /// Returns whether the Wrangler file defines the project. A `shardloom.toml` without a `language` only adds
 /// options to it.
@@ -48,18 +72,53 @@ pub(crate) fn object_flags(flags: &DeployOptions) -> anyhow::Result<DeployOption
     Ok(DeployOptions { config, timeout, ..DeployOptions::default() })
 }
 
-/// Returns the directory to build: the generated one for a Wrangler project, and otherwise `directory`.
+/// Returns the project to build: the generated one for a Wrangler project, and otherwise `directory`.
 /// Fails if a `--config` flag conflicts with the Wrangler file.
-pub(crate) fn project_directory(directory: &Path, flags: &DeployOptions) -> anyhow::Result<PathBuf> {
+pub(crate) fn prepare(
+    directory: &Path,
+    environment: Option<&str>,
+    flags: &DeployOptions,
+    purpose: Purpose,
+) -> anyhow::Result<PreparedProject> {
+    check_environment(directory, environment)?;
     if !is_project(directory) {
-        return Ok(directory.to_owned());
+        return Ok(PreparedProject { root: directory.to_owned(), ..PreparedProject::default() });
     }
     let generated = directory.join(GENERATED_DIRECTORY);
     write_sdk(&generated)?;
-    let (root, config) = (directory.canonicalize()?, serde_json::to_string(&flags.config)?);
-    javascript::run_script(&generated, "wrangler-project.js", &[root.as_ref(), config.as_ref()])
-        .context("cannot translate the Wrangler project")?;
-    Ok(generated)
+    let report = tempfile::NamedTempFile::new()?;
+    let mut script = javascript::script(&generated, "wrangler-project.js")?;
+    script.arg(directory.canonicalize()?).arg(serde_json::to_string(&flags.config)?);
+    script.arg("--report").arg(report.path());
+    script.args(match purpose {
+        Purpose::Build => None,
+        Purpose::DeployBuilt => Some("--no-build"),
+        Purpose::Develop => Some("--dev"),
+    });
+    script.envs(environment.map(|name| ("CLOUDFLARE_ENV", name)));
+    let status = script.status().context("cannot start Node.js")?;
+    ensure!(status.success(), "cannot translate the Wrangler project: see the error above");
+    Ok(PreparedProject { root: generated, ..serde_json::from_slice(&fs::read(report)?)? })
+}
+
+pub(crate) fn check_environment(directory: &Path, environment: Option<&str>) -> anyhow::Result<()> {
+    ensure!(
+        environment.is_none() || is_project(directory),
+        "--env selects an environment of a Wrangler file, but {} is not a Wrangler project",
+        directory.display()
+    );
+    Ok(())
+}
+
+/// Returns the hidden files from which Wrangler reads variables.
+pub(crate) fn variable_files(directory: &Path) -> Vec<SourceFile> {
+    let entries = fs::read_dir(directory).into_iter().flatten().flatten().filter(|entry| {
+        let name = entry.file_name().to_string_lossy().into_owned();
+        name.starts_with(".dev.vars") || name.starts_with(".env")
+    });
+    let files = entries
+        .filter_map(|entry| Some(SourceFile { path: entry.path(), metadata: entry.path().metadata().ok()? }));
+    files.filter(|file| file.metadata.is_file()).collect()
 }
 
 /// Fails unless the Worker and its objects are built from the current source. Both components and their
