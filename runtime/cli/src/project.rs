@@ -7,6 +7,7 @@ use anyhow::{Context, bail, ensure};
 use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use shardloom_api::text::{confusable_hint, decode};
+use shardloom_host::site::rules::Routing;
 use shardloom_protocol::key_from::KeyFrom;
 
 use crate::deploy_options::{DeployOptions, is_unset};
@@ -40,6 +41,8 @@ pub(crate) struct GatewayOptions {
     pub(crate) build: Option<String>,
     /// The file in `assets` for navigations that the handler answers with 404.
     pub(crate) fallback: Option<String>,
+    /// Replaces the order of files and handler with that of a Wrangler project.
+    pub(crate) routing: Option<Routing>,
     /// The directories of the projects that the gateway calls.
     pub(crate) workloads: Vec<PathBuf>,
 }
@@ -158,14 +161,14 @@ impl Project {
     }
 
     fn check_gateway_options(&self) -> anyhow::Result<()> {
-        let GatewayOptions { assets, build, fallback, .. } = &self.gateway;
+        let GatewayOptions { assets, build, fallback, routing, .. } = &self.gateway;
         ensure!(
             self.is_gateway() || self.gateway == GatewayOptions::default(),
             "[gateway] requires `key_from = \"none\"` in [deploy]"
         );
         ensure!(
-            assets.is_some() || (build.is_none() && fallback.is_none()),
-            "`build` and `fallback` in [gateway] require `assets`"
+            assets.is_some() || (build.is_none() && fallback.is_none() && routing.is_none()),
+            "`build`, `fallback` and `routing` in [gateway] require `assets`"
         );
         Ok(())
     }

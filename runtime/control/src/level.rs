@@ -28,6 +28,8 @@ pub const LEVEL_MIN: FormatLevel = FormatLevel(1);
 pub const LASTING_RULES: FormatLevel = FormatLevel(12);
 /// A restore of selected workloads keeps their old rows until it ends.
 pub const STAGED_RESTORES: FormatLevel = FormatLevel(12);
+/// A gateway's files can have rules for headers, redirects and routing.
+pub const FILE_RULES: FormatLevel = FormatLevel(12);
 /// A feed stores a frame once for several sockets.
 pub const SHARED_FRAMES: FormatLevel = FormatLevel(12);
 

@@ -110,7 +110,8 @@ test("deploy options go to the workloads that they concern", () => {
   const summary = ({ name, deploy }) => [name, deploy.hosts, deploy.callers, deploy.history, deploy.grants, deploy.limits.state_bytes, deploy.config.TITLE];
   assert.deepEqual(summary(worker), ["chat", deploy.hosts, undefined, undefined, deploy.grants, undefined, "Café"]);
   assert.deepEqual(summary(objects), ["chat-objects", undefined, "token", "1h", deploy.grants, 5, "Café"]);
-  assert.deepEqual({ ...worker.gateway }, { assets: "../../dist", fallback: "index.html", workloads: ["objects"] });
+  const { directory, ...routing } = { ...assets, html_handling: "auto-trailing-slash", navigation_prefers_assets: true };
+  assert.deepEqual(structuredClone(worker.gateway), { assets: `../../${directory}`, routing, workloads: ["objects"] });
 });
 
 test("an override must have its variable's type", () => {
@@ -164,8 +165,9 @@ test("mistakes and unsupported fields fail by name", () => {
     [/script_name is not supported/, { durable_objects: { bindings: [{ name: "ROOMS", class_name: "Room", script_name: "other" }] } }],
     [/ROOMS is the name of several/, { vars: { ROOMS: "3" } }],
     [/dist does not exist/, { assets: { directory: "dist" } }],
-    [/admin.index.html would be served without the Worker/, { assets: { directory: "dist", run_worker_first: ["/admin"] } }, site],
-    [/_headers is not supported/, { assets: { directory: "dist" } }, { "dist/_headers": "", "dist/.assetsignore": "_headers" }],
+    [/run_worker_first has admin, but/, { assets: { directory: "dist", run_worker_first: ["admin"] } }, site],
+    [/run_worker_first needs a pattern without !/, { assets: { directory: "dist", run_worker_first: ["!/admin"] } }, site],
+    [/html_handling must be one of/, { assets: { directory: "dist", html_handling: "auto" } }, site],
     [/\.assetsignore: \[z-a\] is not a valid pattern/, { assets: { directory: "dist" } }, { "dist/.assetsignore": "[z-a]" }],
     [/build.command `exit 3` failed with exit code 3/, { build: { command: "exit 3" } }],
     [/build.cwd is .*web, which is not a directory/, { build: { command: "true", cwd: "web" } }],
@@ -176,9 +178,9 @@ test("mistakes and unsupported fields fail by name", () => {
 });
 
 test("fields and files without an effect get a note", () => {
-  const fields = { observability: { enabled: true }, routes: ["chat.example/*"], r2_buckets: [{ binding: "FILES" }], assets: { directory: "dist" } };
-  const { notes } = new Project(fields, { ".dev.vars": "KEY=1", "dist/about.html": "", "shardloom.toml": "[deploy]\nallow_missing_imports = true" }).generate();
-  assert.match(notes.join("\n"), /\.dev\.vars.*observability.*routes.*FILES will throw.*about.html/s);
+  const fields = { observability: { enabled: true }, routes: ["chat.example/*"], r2_buckets: [{ binding: "FILES" }] };
+  const { notes } = new Project(fields, { ".dev.vars": "KEY=1", "shardloom.toml": "[deploy]\nallow_missing_imports = true" }).generate();
+  assert.match(notes.join("\n"), /\.dev\.vars.*observability.*routes.*FILES will throw/s);
 });
 
 test("an environment inherits settings, but no variables or bindings", () => {

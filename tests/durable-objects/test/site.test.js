@@ -23,12 +23,11 @@ describe("a Wrangler project", () => {
 
   const untilCount = (name, count) => until(`the count ${count} of ${name}`, async () => (await endpoint.json(`/read?${name}`)).object.count === count);
 
-  it("serves files, and the fallback for a navigation", async () => {
+  it("serves files, but not to objects", async () => {
     const navigate = async (path) => (await endpoint.request(path, { headers: { accept: "text/html", "sec-fetch-mode": "navigate" } })).text;
-    assert.match(await navigate("/about.html"), /About/);
+    assert.match(await navigate("/about"), /About/);
     assert.match(await navigate("/rooms/7"), /Home/);
-    assert.equal((await endpoint.request("/missing.js")).status, 404);
-    assert.match(await endpoint.json("/other-file"), /does not support reading \/about.html with ASSETS.fetch/);
+    assert.match(await endpoint.json("/object-file"), /does not support the assets binding in a Durable Object/);
   });
 
   it("names a missing binding on use", async () => {

@@ -4,6 +4,7 @@
 const SWITCHES = {
   deleteAllDeletesAlarm: { since: "2026-02-24", on: "delete_all_deletes_alarm", off: "delete_all_preserves_alarm" },
   hasBlobMessages: { since: "2026-03-17", on: "websocket_standard_binary_type", off: "no_websocket_standard_binary_type" },
+  navigationPrefersAssets: { since: "2025-04-01", on: "assets_navigation_prefers_asset_serving", off: "assets_navigation_has_no_effect" },
 };
 
 /** Flags that ask for behavior that the SDK always has. */
@@ -22,5 +23,9 @@ export function compatibilityOf(config) {
 
   /** @param {{ since: string, on: string, off: string }} behavior */
   const isOn = ({ since, on, off }) => flags.includes(on) || (date >= since && !flags.includes(off));
-  return { deleteAllDeletesAlarm: isOn(SWITCHES.deleteAllDeletesAlarm), hasBlobMessages: isOn(SWITCHES.hasBlobMessages) };
+  return {
+    deleteAllDeletesAlarm: isOn(SWITCHES.deleteAllDeletesAlarm),
+    hasBlobMessages: isOn(SWITCHES.hasBlobMessages),
+    navigationPrefersAssets: isOn(SWITCHES.navigationPrefersAssets),
+  };
 }

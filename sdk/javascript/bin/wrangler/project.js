@@ -120,7 +120,7 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
   const missingBindings = checkFields(config, { allowsMissing, notes });
   const main = mainOf(config, base);
   const { classes, deleted, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
-  const assets = assetsOf(config, overrides.table("gateway"), { root, base, notes });
+  const assets = assetsOf(config, overrides.table("gateway"), { root, base });
   const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted]);
   const settings = { ...options.gateway.config, ...flagConfig };
   for (const [key, type] of Object.entries(options.varTypes)) parseVariable(key, type, settings[key] ?? "");
@@ -135,7 +135,6 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
     namespaces,
     varTypes: options.varTypes,
     assetsBinding: assets?.binding,
-    hasFallback: assets?.fallback !== undefined,
     allowsMissing,
     missingBindings,
     compatibility: compatibilityOf(config),
@@ -147,7 +146,7 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
   const objects = join(output, "objects");
   const assetsToCopy = assets?.hasIgnored ? assets : undefined;
   const served = assetsToCopy ? ASSETS_COPY : assets && relativePath(output, assets.directory);
-  const gateway = { assets: served, fallback: assets?.fallback, workloads: classes.length > 0 ? ["objects"] : [] };
+  const gateway = { assets: served, fallback: assets?.fallback, routing: assets?.routing, workloads: classes.length > 0 ? ["objects"] : [] };
   // Both workloads bundle `fetch` even if only one uses it, because a node rejects an HTTP grant without that import.
   const fetchLines = overrides.table("deploy").strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : [];
   const files = {
@@ -155,6 +154,7 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
     "shardloom.toml": projectFile({ name, deploy: options.gateway, gateway }),
     "handler.js": handlerFile([
       'import { serveWorker } from "shardloom-cloudflare/worker/index.js";',
+      ...(assets?.binding === undefined ? [] : ['import "shardloom-cloudflare/worker/files.js";']),
       ...fetchLines,
       `import worker from ${JSON.stringify(relativePath(output, main))};`,
       "export const handler = serveWorker(worker);",

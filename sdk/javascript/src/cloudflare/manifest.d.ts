@@ -11,7 +11,6 @@ declare module "shardloom-cloudflare/manifest" {
     /** The type of each variable that is not a string. Its configuration value holds JSON. */
     varTypes: Record<string, string>;
     assetsBinding: string | undefined;
-    hasFallback: boolean;
     allowsMissing: boolean;
     /** The Wrangler field of each unsupported binding. */
     missingBindings: Record<string, string>;

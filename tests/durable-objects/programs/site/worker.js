@@ -20,6 +20,10 @@ class RenamedVault extends DurableObject {
     return variables();
   }
 
+  readFile() {
+    return env.ASSETS.fetch("http://assets/about");
+  }
+
   get ownName() {
     return this.ctx.id.name;
   }
@@ -58,7 +62,7 @@ const ROUTES = {
   "/name": (vault) => vault.ownName,
   "/stream": (vault) => vault.fetch("http://object/"),
   "/upload": () => env.UPLOADS.put("key", "value"),
-  "/other-file": () => env.ASSETS.fetch("http://assets/about.html"),
+  "/object-file": (vault) => vault.readFile(),
 };
 
 export default {

@@ -74,7 +74,7 @@ pub struct Gateway {
     /// The time of the last refusal for lack of capacity.
     refused_at: Mutex<Option<Instant>>,
     pub in_flight: Arc<InFlightShare>,
-    files: OnceCell<FileTable>,
+    files: OnceCell<Option<FileTable>>,
     context: OnceCell<InstanceContext>,
     /// Ordered by last use, with the most recent at the end.
     idle: Mutex<VecDeque<(Instant, GatewayInstance)>>,
@@ -245,13 +245,13 @@ impl Gateways {
         Arc::clone(&self.slow_clients).try_acquire_owned().ok()
     }
 
-    /// Returns the gateway's files, which the first request loads.
-    pub async fn files<'a>(&self, gateway: &'a Gateway) -> Result<&'a FileTable, Problem> {
+    /// Returns the gateway's files, if it has any. The first request loads them.
+    pub async fn files<'a>(&self, gateway: &'a Gateway) -> Result<Option<&'a FileTable>, Problem> {
         let load = async || {
             let component = self.guests.bytes(&gateway.workload.spec.component).await;
             FileTable::load(component.map_err(|error| gateway.unavailable(&error))?).await
         };
-        gateway.files.get_or_try_init(|| Box::pin(load())).await
+        gateway.files.get_or_try_init(|| Box::pin(load())).await.map(Option::as_ref)
     }
 
     /// Takes an idle instance, or creates one. Fails with `overloaded` if gateways have used up their share.

@@ -67,6 +67,11 @@ const HOP_BY_HOP: [&str; 12] = [
 const ORIGIN_WIDE: [&str; 5] =
     ["alt-svc", "clear-site-data", "nel", "service-worker-allowed", "strict-transport-security"];
 
+/// A response extension with the [`ORIGIN_WIDE`] headers that a guest has set. A gateway with an origin of
+/// its own gets them back.
+#[derive(Clone, Default)]
+pub(super) struct OriginWideHeaders(pub(super) Vec<(HeaderName, HeaderValue)>);
+
 fn is_forwardable(name: &str) -> bool {
     !HOP_BY_HOP.contains(&name) && !name.starts_with(OWN_PREFIX) && name != REPLAYED.as_str()
 }
@@ -115,16 +120,49 @@ pub fn for_guest(headers: &HeaderMap, tokens: &AccessTokens) -> Vec<(String, Str
 ///
 /// `default_type` is the content type to use if the guest sets none.
 pub fn from_guest(headers: Vec<(String, String)>, default_type: Option<&'static str>) -> HeaderMap {
+    split_from_guest(headers, default_type).0
+}
+
+/// Sets a response's headers as [`from_guest`] returns them, and attaches the withheld ones.
+pub(super) fn set_from_guest(
+    response: &mut Response,
+    headers: Vec<(String, String)>,
+    default_type: Option<&'static str>,
+) {
+    let (forwarded_fields, withheld) = split_from_guest(headers, default_type);
+    *response.headers_mut() = forwarded_fields;
+    if !withheld.is_empty() {
+        response.extensions_mut().insert(OriginWideHeaders(withheld));
+    }
+}
+
+/// Applies the rules for a guest's headers to a response that already has them.
+pub(super) fn restrict(response: &mut Response) {
+    let is_allowed = |name: &str| is_forwardable(name) && !ORIGIN_WIDE.contains(&name);
+    let names = Vec::from_iter(response.headers().keys().filter(|name| !is_allowed(name.as_str())).cloned());
+    for name in names {
+        if let Some(value) = response.headers_mut().remove(&name)
+            && ORIGIN_WIDE.contains(&name.as_str())
+        {
+            response.extensions_mut().get_or_insert_default::<OriginWideHeaders>().0.push((name, value));
+        }
+    }
+}
+
+fn split_from_guest(
+    headers: Vec<(String, String)>,
+    default_type: Option<&'static str>,
+) -> (HeaderMap, Vec<(HeaderName, HeaderValue)>) {
     let mut forwarded_fields = HeaderMap::with_capacity(headers.len() + ADDED_MAX);
+    let mut withheld = Vec::new();
     for (name, value) in headers {
         let value = match value.is_ascii() {
             true => HeaderValue::try_from(value),
             false => HeaderValue::from_bytes(&fields::to_bytes(&value)),
         };
         match (HeaderName::try_from(name), value) {
-            (Ok(name), Ok(value))
-                if is_forwardable(name.as_str()) && !ORIGIN_WIDE.contains(&name.as_str()) =>
-            {
+            (Ok(name), Ok(value)) if ORIGIN_WIDE.contains(&name.as_str()) => withheld.push((name, value)),
+            (Ok(name), Ok(value)) if is_forwardable(name.as_str()) => {
                 forwarded_fields.append(name, value);
             }
             _ => {}
@@ -133,7 +171,7 @@ pub fn from_guest(headers: Vec<(String, String)>, default_type: Option<&'static 
     if let Some(kind) = default_type.filter(|_| !forwarded_fields.contains_key(header::CONTENT_TYPE)) {
         forwarded_fields.insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     }
-    forwarded_fields
+    (forwarded_fields, withheld)
 }
 
 /// Returns the response headers that the node itself has set.

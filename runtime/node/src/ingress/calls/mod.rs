@@ -563,7 +563,7 @@ fn guest_response(call_response: CallResponse, default_type: Option<&'static str
             let body = reply.body;
             let mut response = Response::default();
             *response.status_mut() = StatusCode::from_u16(reply.status).unwrap_or(StatusCode::BAD_GATEWAY);
-            *response.headers_mut() = headers::from_guest(reply.headers, default_type);
+            headers::set_from_guest(&mut response, reply.headers, default_type);
             match trailer_fields.is_empty() {
                 true => *response.body_mut() = Body::from(body),
                 false => headers::set_body_with_trailers(&mut response, body, trailer_fields),

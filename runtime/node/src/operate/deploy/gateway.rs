@@ -1,5 +1,6 @@
 //! The checks of a deploy that concern gateways.
 
+use shardloom_control::level::FILE_RULES;
 use shardloom_host::site::Site;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::workload::WorkloadSpec;
@@ -23,6 +24,12 @@ pub(super) async fn check(
     match Site::from_component(&component).map_err(|error| bad_request(error.to_string()))? {
         Some(_) if !spec.is_gateway() => {
             Err(bad_request(format!("{name} has files, which only a gateway serves: pass --key-from none")))
+        }
+        Some(site) if site.has_rules() && server.cluster.view().format_level < FILE_RULES => {
+            let detail = format!(
+                "the files of {name} have _headers, _redirects or Wrangler's routing: upgrade all nodes first"
+            );
+            Err(Problem::new(Code::Refused, detail))
         }
         Some(_) if spec.hosts.is_empty() => Ok(Some(format!(
             "{name} has no --host, so its pages need relative links: /app.js is outside /w/{name}/"

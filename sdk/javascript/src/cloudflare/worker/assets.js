@@ -1,26 +1,27 @@
-// The assets binding. The node serves files before the Worker runs, so the request's own path is not a file.
+// The assets binding. Only a Worker with this binding bundles `files.js`, because that module needs outgoing HTTP.
 
-/// <reference path="../manifest.d.ts" />
-
-import manifest from "shardloom-cloudflare/manifest";
-
-import { Request } from "../../web/request.js";
-import { Response } from "../../web/response.js";
-import { URL } from "../../web/url.js";
-import { requestScope } from "../request-scope.js";
 import { unsupported } from "../unsupported.js";
 
+/** @import { Response } from "../../web/response.js" */
+
+/**
+ * @typedef {object} FileSource
+ * @property {(input: any, init: any) => Promise<Response>} fetch
+ * @property {(response: Response) => Response | Promise<Response>} finish Prepares a response of the Worker for its client.
+ */
+
+/** @type {FileSource | undefined} */
+export let fileSource;
+
+/** @param {FileSource} source */
+export function setFileSource(source) {
+  fileSource = source;
+}
+
 export const assets = {
-  /**
-   * Returns 404, which the node replaces with the fallback page for a navigation.
-   *
-   * @param {unknown} input
-   */
-  async fetch(input) {
-    const { pathname } = new URL(input instanceof Request ? input.url : `${input}`);
-    const scope = requestScope();
-    const isFallback = manifest.hasFallback && ["/", "/index.html"].includes(pathname);
-    if (scope && (isFallback || pathname === new URL(scope.request.url).pathname)) return new Response(null, { status: 404 });
-    throw unsupported(`reading ${pathname} with ${manifest.assetsBinding}.fetch`, "redirect to the file, or import it");
+  /** @type {(input: unknown, init?: unknown) => Promise<Response>} */
+  async fetch(input, init) {
+    if (fileSource === undefined) throw unsupported("the assets binding in a Durable Object", "import the file, or read it in the Worker");
+    return fileSource.fetch(input, init);
   },
 };

@@ -14,6 +14,7 @@ import { withActualEncoding } from "../content-encoding.js";
 import { RequestScope } from "../request-scope.js";
 import { unsupported, unsupportedFunction } from "../unsupported.js";
 import { ForwardedSocket } from "../websocket.js";
+import { fileSource } from "./assets.js";
 
 /** @import { Content } from "../../chunks.js" */
 /** @import { IncomingHead } from "../../incoming-request.js" */
@@ -53,7 +54,8 @@ export function serveWorker(worker) {
     try {
       const response = await (isClass ? new worker(ctx, env).fetch(request) : worker.fetch(request, env, ctx));
       if (!(response instanceof Response)) throw new TypeError("the Worker's fetch handler did not return a Response");
-      const result = response.status === 101 ? forward(request, response) : withActualEncoding(response);
+      if (response.status === 101) return forward(request, response);
+      const result = withActualEncoding(fileSource === undefined ? response : await fileSource.finish(response));
       return result instanceof Promise ? await result : result;
     } catch (error) {
       report("uncaught exception", error);

@@ -38,6 +38,9 @@ fn files_come_first_and_the_fallback_last() {
         let revalidate = || get("/").header("if-none-match", &format!("W/{}", page.header("etag"))).send();
         assert_eq!(revalidate()?.status, 304);
         assert_eq!(cluster.request(0, "HEAD", "/w/site/").send()?.header("content-length"), "14");
+        let part = get("/").header("range", "bytes=4-8").header("if-range", page.header("etag")).send()?;
+        assert_eq!((part.status, part.header("content-range")), (206, "bytes 4-8/14"));
+        assert_eq!(part.text(), "index");
         assert_eq!(get("/docs?a=1").send()?.header("location"), "./docs/?a=1");
         assert_eq!(get("/docs/").send()?.text(), "old docs/index.html");
         for path in ["/caf%C3%A9%20+menu.HTML", "/cafe%CC%81%20%2Bmenu.HTML"] {

@@ -236,6 +236,9 @@ fn full_digest(
     hasher.update(code_digest(directory, source, inputs)?);
     if let Some(root) = &project.gateway.assets {
         hasher.update(format!("{:?} {:?}\n", project.gateway.build, project.gateway.fallback));
+        if let Some(routing) = &project.gateway.routing {
+            hasher.update(serde_json::to_vec(routing)?);
+        }
         // The build reports why the files cannot be listed.
         let files = assets::list(&directory.join(root)).unwrap_or_default();
         hash_files(&mut hasher, directory, files.into_iter().map(|file| file.path));

@@ -6,9 +6,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody};
 use axum::extract::Request;
-use axum::http::{HeaderMap, header};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
 use futures::channel::mpsc;
@@ -26,6 +27,7 @@ use tokio::sync::oneshot;
 use super::deadline::Deadline;
 use super::inner::{self, SUBJECT, Subject};
 use super::invoke;
+use crate::calls::gateways::files::FileRequest;
 use crate::calls::gateways::{Gateway, GatewayInstance, ObjectShare};
 use crate::calls::overload::Scope;
 use crate::ingress::calls::headers::{self, TIMEOUT_MS};
@@ -37,6 +39,10 @@ use crate::view::Workload;
 
 /// The hostname under which a gateway reaches objects.
 const INTERNAL_HOST: &str = "shardloom.internal";
+/// The path under which a gateway reads its own files.
+const FILES_PREFIX: &str = "/v1/files";
+/// The header with the hostname that the URLs in `_headers` are matched against.
+const FILES_HOST: &str = "shardloom-host";
 /// An inner call ends this long before the outer deadline, so that the handler can still report its timeout.
 /// It is at most a tenth of the remaining time.
 const REPLY_MARGIN: Duration = Duration::from_millis(100);
@@ -203,10 +209,32 @@ impl Egress {
                 Ok((call, _share)) => call.await.unwrap_or_else(Problem::into_response),
                 Err(response) => response,
             };
-            let to_guest =
-                |body: Body| body.map_err(|error| OutgoingError::Protocol(error.to_string())).boxed_unsync();
-            Ok((response.map(to_guest), ready(()).boxed()))
+            Ok(to_guest(response))
         })
+    }
+
+    /// Answers a request for one of the gateway's files. Like an inner call, it needs a subject, so that a
+    /// fetch of a visitor's URL cannot read a file that the handler guards.
+    fn send_to_files(&self, mut head: Parts) -> SendFuture {
+        let admission = self.admit(None, &mut head.headers);
+        let (server, state) = (Arc::clone(&self.server), Arc::clone(&self.state));
+        let response = async move {
+            admission?;
+            let Some(files) = server.gateways.files(&state).await? else {
+                return Ok(StatusCode::NOT_FOUND.into_response());
+            };
+            let target = head.uri.path_and_query().and_then(|path| path.as_str().strip_prefix(FILES_PREFIX));
+            let host = head.headers.get(FILES_HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
+            let mut response =
+                files.fetch(&FileRequest::new(&head.method, host, target.unwrap_or("/"), &head.headers));
+            // The handler may relay this response, which must not become a forward.
+            headers::remove_own(response.headers_mut());
+            if let Some(length) = response.body().size_hint().exact().filter(|&length| length > 0) {
+                response.headers_mut().insert(header::CONTENT_LENGTH, length.into());
+            }
+            Ok(if head.method == Method::HEAD { response.map(|_| Body::empty()) } else { response })
+        };
+        Box::pin(response.map(|response| Ok(to_guest(response.unwrap_or_else(Problem::into_response)))))
     }
 
     /// The inner error is the response to a call that was started.
@@ -247,10 +275,21 @@ impl Egress {
     }
 }
 
+fn to_guest(response: Response) -> OutgoingResponse {
+    let convert =
+        |body: Body| body.map_err(|error| OutgoingError::Protocol(error.to_string())).boxed_unsync();
+    (response.map(convert), ready(()).boxed())
+}
+
 impl OutgoingHttp for Egress {
     fn send(&self, request: Request<OutgoingBody>, timeouts: OutgoingTimeouts) -> SendFuture {
+        let uri = request.uri();
+        let is_inner = uri.host().is_some_and(|host| strip_host(host).eq_ignore_ascii_case(INTERNAL_HOST));
+        if is_inner && uri.path().strip_prefix(FILES_PREFIX).is_some_and(|path| path.starts_with('/')) {
+            return self.send_to_files(request.into_parts().0);
+        }
         self.has_sent.store(true, Ordering::SeqCst);
-        match request.uri().host().is_some_and(|host| strip_host(host).eq_ignore_ascii_case(INTERNAL_HOST)) {
+        match is_inner {
             true => self.send_inner(request.map(Body::new)),
             false => self.send_outside(request, timeouts),
         }

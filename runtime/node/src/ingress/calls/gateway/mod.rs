@@ -1,4 +1,4 @@
-//! Requests to gateways. A file answers first, then the handler, then the fallback file.
+//! Requests to gateways. The files answer first, then the handler, then the fallback file.
 //!
 //! `run` executes the handler on this node, at most once and within its `deadline`. `upload` receives the
 //! request body, and `reply` sends the response. `egress` takes the handler's outgoing requests and calls.
@@ -17,14 +17,17 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::{Request, State};
+use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
-use shardloom_protocol::call::Executed;
+use shardloom_protocol::call::{Executed, HttpTarget};
 use tokio::time::Instant;
 
+use super::headers::OriginWideHeaders;
 use super::live::{feed, upgrade};
 use super::web::{self, WebRoute, component_response};
 use super::{CallTarget, admit, conformance, headers, record_metrics, respond};
+use crate::calls::gateways::files::FileRequest;
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::ingress::forwarded;
 use crate::ingress::hosts::normalize_host;
@@ -44,7 +47,18 @@ pub(crate) async fn serve(State(server): State<Arc<NodeServer>>, request: Reques
     let mut response =
         result.unwrap_or_else(|problem| respond(&server, &version.name, Err(problem), None, started));
     headers::remove_routing(response.headers_mut());
+    if let Some(OriginWideHeaders(fields)) = response.extensions_mut().remove::<OriginWideHeaders>()
+        && has_own_origin(&server.cluster.view(), &version)
+    {
+        response.headers_mut().extend(fields);
+    }
     response
+}
+
+/// Returns whether no other workload is served on the gateway's hostnames, as they all are on a node's.
+fn has_own_origin(view: &View, version: &Workload) -> bool {
+    let hosts = &version.spec.hosts;
+    !hosts.is_empty() && hosts.iter().all(|host| view.member_with_host(host.as_str()).is_none())
 }
 
 async fn handle(server: &Arc<NodeServer>, route: WebRoute) -> Result<Response, Problem> {
@@ -62,17 +76,21 @@ async fn handle(server: &Arc<NodeServer>, route: WebRoute) -> Result<Response, P
     let subscribes = head.method == Method::GET && (is_socket || feed::is_requested(&head.headers));
     let is_head = head.method == Method::HEAD;
     let gateway = server.gateways.get(version);
-    let files = match is_head || (head.method == Method::GET && !subscribes) {
-        true => Some(server.gateways.files(&gateway).await?),
-        false => None,
-    };
+    let files = server.gateways.files(&gateway).await?;
     let send_file = |mut response| {
         server.metrics.workloads.observe_call(&version.name, "ok", started.elapsed());
+        if files.is_some_and(|files| files.has_header_rules()) {
+            headers::restrict(&mut response);
+        }
         conformance::strip_body(&mut response, false);
         Ok(response)
     };
-    if let Some(response) = files.and_then(|files| files.serve(target.method_or_path(), &head.headers)) {
-        return send_file(response);
+    let mut fallback = None;
+    if let (Some(files), Some(http)) = (files, &target.http) {
+        if let Some(response) = files.serve(&file_request(&head, http), subscribes) {
+            return send_file(response);
+        }
+        fallback = (files.has_fallback() && !subscribes).then(|| (files, Box::new(http.clone())));
     }
 
     if is_socket {
@@ -91,12 +109,17 @@ async fn handle(server: &Arc<NodeServer>, route: WebRoute) -> Result<Response, P
             return Ok(forward.open(Arc::clone(server), Request::from_parts(head, Body::empty())).await);
         }
         if reply.status == StatusCode::NOT_FOUND
-            && let Some(response) = files.and_then(|files| files.fallback(&head.headers))
+            && let Some((files, http)) = &fallback
+            && let Some(response) = files.fallback(&file_request(&head, http))
         {
             return send_file(response);
         }
     }
     Ok(component_response(server, &version.name, Ok(answer), body, is_head, started))
+}
+
+fn file_request<'a>(head: &'a Parts, target: &'a HttpTarget) -> FileRequest<'a> {
+    FileRequest::new(&head.method, &target.authority, &target.path_and_query, &head.headers)
 }
 
 /// Returns a view with a live lease. Without one, this version or the caller's token may have been withdrawn,

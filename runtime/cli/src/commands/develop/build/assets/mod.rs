@@ -1,4 +1,8 @@
-//! Packs a gateway's files into a custom section of its component.
+//! Packs a gateway's files into custom sections of its component.
+
+mod contents;
+mod hashed_names;
+mod rule_files;
 
 use std::cmp::Reverse;
 use std::fs;
@@ -6,11 +10,15 @@ use std::path::Path;
 
 use anyhow::{Context, bail, ensure};
 use indicatif::HumanBytes;
-use shardloom_host::site::{FILES_MAX, SECTION, SITE_BYTES_MAX, Site, SiteFile, is_public_name, normalize};
+use shardloom_api::text::decode;
+use shardloom_host::site::rules::{HtmlHandling, Routing, Rules};
+use shardloom_host::site::{FILES_MAX, FileHints, SITE_BYTES_MAX, Site, SiteFile, is_public_name, normalize};
 use wasm_encoder::{ComponentSection, CustomSection};
 
+use self::rule_files::{HEADERS_FILE, REDIRECTS_FILE, parse_headers, parse_redirects};
 use super::javascript;
 use super::tool::{run, tool};
+use crate::output::print_stderr;
 use crate::project::{PROJECT_FILE, Project};
 use crate::source::SourceFile;
 
@@ -20,12 +28,14 @@ const LARGEST_SHOWN_MAX: usize = 5;
 /// Reads the project's files. Returns the bytes to append to its component, if it has any.
 pub(super) fn pack(directory: &Path, project: &Project) -> anyhow::Result<Option<Vec<u8>>> {
     let Some(assets) = &project.gateway.assets else { return Ok(None) };
-    let site = read(&directory.join(assets), project.gateway.fallback.as_deref())
-        .context("`assets` in [gateway]")?;
-    let mut section = Vec::new();
-    CustomSection { name: SECTION.into(), data: postcard::to_stdvec(&site)?.into() }
-        .append_to_component(&mut section);
-    Ok(Some(section))
+    let root = directory.join(assets);
+    let mut site = read(&root, project.gateway.fallback.as_deref()).context("`assets` in [gateway]")?;
+    site.rules = read_rules(&root, project.gateway.routing.clone())?;
+    let mut sections = Vec::new();
+    for (name, data) in site.encode()? {
+        CustomSection { name: name.into(), data: data.into() }.append_to_component(&mut sections);
+    }
+    Ok(Some(sections))
 }
 
 /// Runs the project's `build` command, if it has one.
@@ -39,7 +49,7 @@ pub(super) fn generate(directory: &Path, project: &Project) -> anyhow::Result<()
     Ok(())
 }
 
-/// Lists the files to serve, ordered by path.
+/// Lists the files to serve and the files with rules, ordered by path.
 pub(crate) fn list(root: &Path) -> anyhow::Result<Vec<SourceFile>> {
     let (mut files, mut pending) = (Vec::new(), vec![root.to_owned()]);
     while let Some(directory) = pending.pop() {
@@ -64,21 +74,17 @@ pub(crate) fn list(root: &Path) -> anyhow::Result<Vec<SourceFile>> {
 }
 
 fn read(root: &Path, fallback: Option<&str>) -> anyhow::Result<Site> {
-    let files = list(root)?;
+    let mut files = list(root)?;
     ensure!(!files.is_empty(), "{} has no files", root.display());
-    for name in ["_headers", "_redirects"] {
-        ensure!(
-            !root.join(name).is_file(),
-            "the rules in {name} are not supported, and the file would become public; remove it, and apply them in a proxy"
-        );
-    }
+    files.retain(|file| [HEADERS_FILE, REDIRECTS_FILE].iter().all(|name| file.path != root.join(name)));
     check_limits(&files)?;
     let mut site = Site::default();
     for SourceFile { path, .. } in &files {
         let name =
             path.strip_prefix(root)?.to_str().with_context(|| format!("the name {path:?} is not UTF-8"))?;
         let contents = fs::read(path).with_context(|| path.display().to_string())?;
-        let file = SiteFile { content_type: content_type(path, &contents), contents: contents.into() };
+        let content_type = contents::content_type(path, &contents);
+        let file = SiteFile { content_type, contents: contents.into(), hints: FileHints::default() };
         let duplicate = site.files.insert(normalize(name).into_owned(), file);
         ensure!(duplicate.is_none(), "two files have the name {name:?}, in different Unicode forms");
     }
@@ -91,7 +97,31 @@ fn read(root: &Path, fallback: Option<&str>) -> anyhow::Result<Site> {
         );
         site.fallback = Some(name.into_owned());
     }
+    let hashed = hashed_names::select(site.files.keys().map(String::as_str));
+    for (path, file) in &mut site.files {
+        file.hints.is_immutable = hashed.contains(path);
+    }
+    contents::compress(&mut site)?;
     Ok(site)
+}
+
+fn read_rules(root: &Path, routing: Option<Routing>) -> anyhow::Result<Rules> {
+    let text = |name| match root.join(name) {
+        path if path.is_file() => {
+            anyhow::Ok(decode(&fs::read(&path)?).with_context(|| path.display().to_string())?)
+        }
+        _ => Ok(String::new()),
+    };
+    let strips_index = routing.as_ref().is_some_and(|routing| routing.html_handling != HtmlHandling::None);
+    let mut notes = Vec::new();
+    let headers = parse_headers(&text(HEADERS_FILE)?, &mut notes);
+    let redirects = parse_redirects(&text(REDIRECTS_FILE)?, strips_index, &mut notes);
+    for note in notes {
+        print_stderr(format!("note: {note}"));
+    }
+    let rules = Rules { headers, redirects, routing };
+    rules.validate().map_err(anyhow::Error::msg)?;
+    Ok(rules)
 }
 
 fn check_limits(files: &[SourceFile]) -> anyhow::Result<()> {
@@ -110,19 +140,6 @@ fn check_limits(files: &[SourceFile]) -> anyhow::Result<()> {
         HumanBytes(SITE_BYTES_MAX),
         String::from_iter(by_size.into_iter().take(LARGEST_SHOWN_MAX).map(line))
     )
-}
-
-/// Text in another encoding gets no charset, so that its own declaration applies.
-fn content_type(path: &Path, contents: &[u8]) -> String {
-    if path.ends_with("apple-app-site-association") {
-        return "application/json".to_owned();
-    }
-    let media_type = mime_guess::from_path(path).first_raw().unwrap_or("application/octet-stream");
-    if media_type.starts_with("text/") && str::from_utf8(contents).is_ok() {
-        format!("{media_type}; charset=utf-8")
-    } else {
-        media_type.to_owned()
-    }
 }
 
 #[cfg(test)]
@@ -147,6 +164,9 @@ mod tests {
             (".well-known/a.txt", b""),
             ("My Photo.JPG", b""),
             ("cafe\u{301}.html", b"caf\xe9"),
+            ("_headers", b""),
+            ("lib/a.M4A", b""),
+            ("lib/a.cjs", b""),
             ("lib/a.js", b""),
             ("lib/a.wasm", b""),
         ]);
@@ -157,6 +177,8 @@ mod tests {
                 (".well-known/a.txt", "text/plain; charset=utf-8"),
                 ("My Photo.JPG", "image/jpeg"),
                 ("caf\u{e9}.html", "text/html"),
+                ("lib/a.M4A", "audio/mp4"),
+                ("lib/a.cjs", "text/javascript; charset=utf-8"),
                 ("lib/a.js", "text/javascript; charset=utf-8"),
                 ("lib/a.wasm", "application/wasm")
             ]
@@ -174,8 +196,8 @@ mod tests {
         assert_fails(Some("dist/index.html"), "the fallback");
         fs::File::create(root.join("film.mp4")).unwrap().set_len(SITE_BYTES_MAX + 1).unwrap();
         assert_fails(None, "film.mp4");
-        fs::write(root.join("_headers"), "").unwrap();
-        assert_fails(None, "rules in _headers");
+        fs::write(root.join("_headers"), "/a\n a: b\n".repeat(101)).unwrap();
+        assert!(read_rules(root, None).unwrap_err().to_string().contains("_headers has 101 rules"));
         std::os::unix::fs::symlink("..", root.join("up")).unwrap();
         assert_fails(None, "up is a symbolic link");
         fs::write(root.join(PROJECT_FILE), "").unwrap();
