@@ -8,6 +8,7 @@ import { runLedger } from "./ledger-load.js";
 import { startMock } from "./mock.js";
 import { runOrders } from "./order-load.js";
 import { Run } from "./run.js";
+import { runShop } from "./shop-load.js";
 
 /** Enough objects that most faults hit the owner of one. */
 const [LEDGERS, ORDER_CLIENTS] = [4, 3];
@@ -17,7 +18,7 @@ const report = () => console.log(JSON.stringify(run.counts));
 setInterval(report, 500);
 process.stdin.resume().on("end", () => (run.isStopping = true));
 
-await Promise.all([runOrders(run, ORDER_CLIENTS), ...Array.from({ length: LEDGERS }, (_, number) => runLedger(run, `ledger-${number}`))]);
+await Promise.all([runOrders(run, ORDER_CLIENTS), runShop(run), ...Array.from({ length: LEDGERS }, (_, number) => runLedger(run, `ledger-${number}`))]);
 for (const name of ["warm calls", "clean sockets", "completed runs", "cancelled runs"]) assert(run.counts[name] > 0, `there were no ${name}`);
 report();
 process.exit();

@@ -9,12 +9,13 @@ import { setTimeout as sleep } from "node:timers/promises";
 const DELAY_MS_MAX = 40;
 
 export async function startMock() {
-  /** The entries that calls had read, the `step.key` values of each step, and the runs in the step `hang`. */
-  const seen = { reads: [], stepKeys: new Map(), hanging: new Set() };
+  /** The entries that calls had read, the `step.key` values of each step, the runs in the step `hang`, and the charged orders. */
+  const seen = { reads: [], stepKeys: new Map(), hanging: new Set(), charges: [] };
   const server = createServer(async (request, response) => {
     const url = new URL(request.url, "http://mock");
     const params = Object.fromEntries(url.searchParams);
     if (url.pathname === "/read") seen.reads.push(params);
+    else if (url.pathname === "/charge") seen.charges.push(params.order);
     else {
       const step = `${params.run} ${params.name}`;
       seen.stepKeys.set(step, (seen.stepKeys.get(step) ?? new Set()).add(params.key));
@@ -25,5 +26,5 @@ export async function startMock() {
     response.end(randomUUID());
   });
   await once(server.listen(0, "127.0.0.1"), "listening");
-  return { url: `http://127.0.0.1:${server.address().port}`, ...seen };
+  return { url: `http://127.0.0.1:${server.address().port}`, close: () => server.close().closeAllConnections(), ...seen };
 }

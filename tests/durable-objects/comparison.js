@@ -13,11 +13,11 @@ const NO_FAULTS = { killOwner() {}, moveShard() {} };
 
 export class Comparison {
   /** Registers the hooks that start and stop both runtimes for the current suite. */
-  constructor(program) {
+  constructor(program, nodeFlags = []) {
     const project = resolve(import.meta.dirname, "programs", program);
     before(async () => {
       this.workerd = await startWorkerd(project);
-      this.cluster = await Nodes.start(3);
+      this.cluster = await Nodes.start(3, nodeFlags);
       // A move would make clients reconnect at a random point of a script.
       await this.cluster.command("rebalance", "pause");
       this.deployment = new Deployment(this.cluster, project);

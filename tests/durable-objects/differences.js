@@ -19,7 +19,7 @@ export const DIFFERENCES = {
   "writes just before abort": {
     workerd: [],
     shardloom: [["unsynced", 1]],
-    reason: "A call commits as a whole. workerd drops the writes since the object last waited.",
+    reason: "An abort commits the call. workerd drops the writes since the object last waited.",
   },
   "closes after abort": {
     workerd: [1006, 1006, 1006],

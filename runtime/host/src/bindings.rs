@@ -37,6 +37,14 @@ pub(crate) mod crypto {
     });
 }
 
+pub(crate) mod partial_commits {
+    wasmtime::component::bindgen!({
+        path: "../../wit",
+        interfaces: "import shardloom:shard/partial-commits@0.1.0;",
+        imports: { default: async | trappable },
+    });
+}
+
 pub(crate) mod objects {
     wasmtime::component::bindgen!({ path: "../../wit", interfaces: "import shardloom:shard/objects@0.1.0;" });
 }

@@ -17,6 +17,7 @@ use crate::call::Request;
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;
+use crate::event_host::EventHost;
 use crate::gateway::ObjectGateway;
 use crate::gateway_request::GatewayRequest;
 use crate::limiter::StoreLimiter;
@@ -75,6 +76,8 @@ pub(crate) struct Guest {
     pub(crate) has_discarded: bool,
     /// Set while a gateway serves a request.
     pub(crate) gateway_request: Option<GatewayRequest>,
+    /// Set if the instance belongs to a Durable Object.
+    pub(crate) event_host: Option<Arc<dyn EventHost>>,
     pub(crate) spans: SpanSink,
     pub(crate) trace: CallTrace,
     /// The WASI state, created on first use. Most guests never use it.

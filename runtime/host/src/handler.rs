@@ -26,6 +26,7 @@ use crate::call::{CallError, CallOutput, Failure, GuestOutcome, Reply, ReplyLimi
 use crate::call_trace::{CallTrace, SpanSink};
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;
+use crate::event_host::EventHost;
 use crate::gateway::ObjectGateway;
 use crate::guest::{Guest, InstanceInfo};
 use crate::http::{HttpExports, HttpPre};
@@ -205,6 +206,7 @@ impl HandlerInstance {
             saw_transient_error: false,
             has_discarded: false,
             gateway_request: None,
+            event_host: None,
             spans,
             trace: CallTrace::default(),
             wasi: None,
@@ -338,6 +340,11 @@ impl HandlerInstance {
             (self, output)
         });
         background::run(clock, call).await
+    }
+
+    /// Lets the instance's calls commit in parts, and call other objects.
+    pub fn set_event_host(&mut self, host: Arc<dyn EventHost>) {
+        self.store.data_mut().event_host = Some(host);
     }
 
     /// Returns whether a send or query in the last call failed with a transient error, such as a workload

@@ -5,6 +5,7 @@ use wasmtime::component::{HasSelf, Linker};
 use crate::bindings::class::shardloom::shard::{ephemeral_frames, sockets, transaction};
 use crate::bindings::crypto::shardloom::shard::crypto;
 use crate::bindings::objects::shardloom::shard::objects;
+use crate::bindings::partial_commits::shardloom::shard::partial_commits;
 use crate::bindings::shard_handler::shardloom::shard::{
     binary_feed, calendar, erasure, expiry, feed, messages, questions, ranges, shard_info, store, timers,
 };
@@ -44,6 +45,7 @@ pub(crate) fn link<'a>(
     ephemeral_frames::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     sockets::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     transaction::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    partial_commits::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     sql::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     text::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

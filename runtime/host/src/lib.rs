@@ -59,6 +59,7 @@ mod cpu_time;
 mod crypto;
 mod engine;
 mod erasure;
+mod event_host;
 mod expiry;
 mod feed;
 mod function_cache;
@@ -75,6 +76,7 @@ mod messages;
 mod missing_imports;
 mod objects;
 mod outline;
+mod partial_commits;
 mod plain_store;
 mod preempted;
 mod pure;
@@ -106,6 +108,7 @@ pub use cpu_time::meter_cpu;
 pub use declared::{
     DeclarationError, DeclaredSettings, SCOPE_SECTION, declared_methods, declared_migrations, recorded_scope,
 };
+pub use event_host::EventHost;
 pub use gateway::{GuestQuery, GuestQueryError, ObjectGateway};
 pub use gateway_request::{
     BodySink, GatewayRequest, ObjectCall, ObjectCallFailure, ObjectInvoker, Responder,

@@ -1,11 +1,11 @@
-//! The `objects` import, through which a gateway calls objects without HTTP.
+//! The `objects` import, through which a gateway or a Durable Object calls objects without HTTP.
 
 use std::sync::Arc;
 
 use wasmtime::component::{Accessor, HasSelf};
 
 use crate::bindings::objects::shardloom::shard::objects as wit;
-use crate::gateway_request::{ObjectCall, ObjectCallFailure};
+use crate::gateway_request::{ObjectCall, ObjectCallFailure, ObjectInvoker};
 use crate::guest::Guest;
 
 impl wit::Host for Guest {}
@@ -24,7 +24,10 @@ impl wit::HostWithStore<Guest> for HasSelf<Guest> {
         let call = ObjectCall { workload, key, method, subject, is_query, headers, body };
         let reply = accessor.with(|mut access| {
             let guest = access.get();
-            let invoker = Arc::clone(&guest.gateway_request.as_ref()?.objects);
+            let invoker: Arc<dyn ObjectInvoker> = match &guest.gateway_request {
+                Some(request) => Arc::clone(&request.objects),
+                None => guest.current_event()?,
+            };
             Some(invoker.invoke(call, guest.wasi().request_slot()))
         });
         let result = reply.ok_or_else(not_a_gateway)?.await;

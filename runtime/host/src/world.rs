@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 26] = [
+const HANDLER_GRANTS: [&str; 27] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -39,6 +39,7 @@ const HANDLER_GRANTS: [&str; 26] = [
     "shardloom:shard/shard-info@0.1.",
     CRYPTO,
     "shardloom:shard/objects@0.1.",
+    "shardloom:shard/partial-commits@0.1.",
     "wasi:logging/logging@0.1.0-draft",
     "wasi:config/store@0.2.0-rc.1",
     "wasi:keyvalue/store@0.2.0-draft",

@@ -154,6 +154,12 @@ declare module "shardloom:shard/transaction@0.1.0" {
   export function discard(): void;
 }
 
+/** Commits a part of a Durable Object's event. */
+declare module "shardloom:shard/partial-commits@0.1.0" {
+  /** Returns once the call's changes so far are durable, except those of an open SQL transaction. */
+  export function commit(): void;
+}
+
 /** Where and as what the guest runs. */
 declare module "shardloom:shard/shard-info@0.1.0" {
   export interface Place {

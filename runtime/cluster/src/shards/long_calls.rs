@@ -1,6 +1,7 @@
-//! Tracks the calls that a planned change waits for, and the timers that it defers meanwhile (rule 22).
+//! Tracks the calls that a planned change waits for, and the calls that it defers meanwhile (rule 22).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -38,6 +39,8 @@ struct SuspendedCalls {
     calls: BTreeMap<(ShardId, u64), SuspendedCall>,
     /// The end of each workload's last slow call.
     slow_workloads: BTreeMap<String, Time>,
+    /// The workloads whose calls have committed in parts. An abort can fail such a call.
+    partial_workloads: BTreeSet<String>,
 }
 
 impl SuspendedCalls {
@@ -45,10 +48,13 @@ impl SuspendedCalls {
         self.calls.range((shard, 0)..=(shard, u64::MAX)).map(|(_, call)| call)
     }
 
-    /// A slow workload's timers count at any age. That wait ends, because no further ones start.
+    /// A slow workload's timers count at any age, and so do calls that may commit in parts. That wait ends,
+    /// because no further ones start.
     fn is_busy(&self, shard: ShardId, now: Time) -> bool {
         self.on(shard).any(|call| {
-            call.is_slow(now) || call.is_stored && self.slow_workloads.contains_key(&call.workload)
+            call.is_slow(now)
+                || call.is_stored && self.slow_workloads.contains_key(&call.workload)
+                || self.partial_workloads.contains(&call.workload)
         })
     }
 }
@@ -59,7 +65,13 @@ pub struct LongCalls {
     /// Locked before `suspended`.
     waits: Mutex<CallWaits>,
     suspended: Mutex<SuspendedCalls>,
+    /// Whether there are `partial_workloads`, so that calls on other nodes take no lock.
+    has_partial_workloads: AtomicBool,
 }
+
+/// A call must be routed again, because a planned change is about to end its epoch.
+#[derive(Debug)]
+pub struct ImminentMove;
 
 /// Tracks a call until dropped.
 #[derive(Debug)]
@@ -89,6 +101,41 @@ impl LongCalls {
             || suspended.on(shard.shard).any(|call| call.workload == workload && call.is_slow(now))
     }
 
+    /// Makes planned changes wait for all calls of a workload, because they may commit in parts.
+    pub fn record_partial_commit(&self, workload: &str) {
+        let mut suspended = self.suspended.lock();
+        if !suspended.partial_workloads.contains(workload) {
+            suspended.partial_workloads.insert(workload.to_owned());
+            self.has_partial_workloads.store(true, Ordering::Relaxed);
+        }
+    }
+
+    /// Tracks a call from its start if it may commit in parts, so that either a move waits for the call, or
+    /// the call for the move. `callers` are the shards of the calls that await it. It also starts if a move
+    /// waits for one of those, or must wait for a long call anyway.
+    pub fn admit(
+        &self,
+        shard: ShardEpoch,
+        workload: &str,
+        is_stored: bool,
+        mut callers: impl Iterator<Item = ShardEpoch>,
+    ) -> Result<Option<SuspendedCallGuard<'_>>, ImminentMove> {
+        if !self.has_partial_workloads.load(Ordering::Relaxed)
+            || !self.suspended.lock().partial_workloads.contains(workload)
+        {
+            return Ok(None);
+        }
+        let waits = self.waits.lock();
+        let is_long = |call: &SuspendedCall| clock::now().since(call.since) >= LONG_CALL_MIN;
+        if waits.is_moving(shard)
+            && !callers.any(|caller| waits.is_moving(caller))
+            && !self.suspended.lock().on(shard.shard).any(is_long)
+        {
+            return Err(ImminentMove);
+        }
+        Ok(Some(self.track(shard.shard, workload, is_stored)))
+    }
+
     /// See [`CallWaits::handle_caught_up`].
     pub(crate) fn handle_caught_up(
         &self,
@@ -115,5 +162,31 @@ impl Drop for SuspendedCallGuard<'_> {
         if let Some(call) = suspended.calls.remove(&self.key).filter(|call| call.is_slow(now)) {
             suspended.slow_workloads.insert(call.workload, now);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use shardloom_sharding::ids::Epoch;
+
+    use super::*;
+
+    #[test]
+    fn move_waits_for_partial_calls_and_defers_new_ones() {
+        let [moving, other] = [1, 2].map(|shard| ShardEpoch { shard: ShardId(shard), epoch: Epoch(7) });
+        let calls = LongCalls::default();
+        let report = || calls.handle_caught_up(Duration::from_secs(30), NodeId(1), vec![moving]);
+        calls.record_partial_commit("rooms");
+        let admit =
+            |shard, workload, caller: Option<_>| calls.admit(shard, workload, false, caller.into_iter());
+
+        let running = admit(moving, "rooms", None).unwrap();
+        assert!(matches!(report()[..], [ToLeader::WaitingForCalls { .. }]));
+        assert!(admit(moving, "rooms", Some(moving)).is_ok());
+        drop(running);
+        assert!(matches!(report()[..], [ToLeader::CaughtUp { .. }]));
+
+        assert!(admit(moving, "rooms", None).is_err() && admit(moving, "rooms", Some(other)).is_err());
+        assert!(admit(moving, "counter", None).is_ok() && admit(other, "rooms", None).is_ok());
     }
 }

@@ -11,6 +11,7 @@
 //! | the call itself: its kind, request ID and bodies | [`request`] |
 //! | the conditions under which a forwarded attempt may start | [`start_guard`] |
 //! | the node's in-flight limits, and cancellation while queued | [`in_flight`], [`cancel_handle`] |
+//! | the Durable Objects that await the call | [`call_chain`] |
 //! | key validation | [`idempotency`], [`object_key`] |
 //!
 //! In addition, [`shared_rows`] serializes writes to the rows that a shard's objects share, and
@@ -18,6 +19,7 @@
 //! statistics in [`records`]. [`load_reports`] summarizes the load of the shards. [`gateways`] run on the
 //! receiving node, outside this path.
 
+pub mod call_chain;
 pub mod cancel_handle;
 mod cpu_queue;
 pub mod failure_codes;

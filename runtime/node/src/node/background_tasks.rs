@@ -7,7 +7,7 @@
 //! - tracking cluster time, firing timers and delivering messages
 //! - fetching the encryption keys for secrets
 //! - reporting call rates for rate-limited keys
-//! - serving subscribers
+//! - serving subscribers, and executing the calls of Durable Objects
 //! - starting and pruning the history of objects
 
 use std::sync::Arc;
@@ -18,6 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 use crate::admission;
 use crate::calls::records::load_meter::SampleWindow;
 use crate::calls::records::loads::SAMPLE_INTERVAL;
+use crate::ingress::calls::object_calls;
 use crate::objects::{erasure_notices, history, live, messages, timers};
 use crate::operate::components::{preload, readiness, unused};
 use crate::operate::state::deletion;
@@ -57,6 +58,7 @@ pub async fn run(server: Arc<NodeServer>) {
             messages::dispatcher::run(&server),
             erasure_notices::run(&server),
             history::run(&server),
+            object_calls::run(&server),
             live::run(&server)
         )
     };

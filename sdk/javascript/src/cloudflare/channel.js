@@ -8,17 +8,10 @@ import { decode } from "#engine";
 
 import { PLAIN_CALL, callObject } from "../inner-call.js";
 import { requestScope } from "./request-scope.js";
-import { unsupported } from "./unsupported.js";
 import { decodeMessage } from "./wire.js";
 
 /** @import { Message, Payload } from "./wire.js" */
 /** @typedef {{ startNext: ((value?: unknown) => void) | undefined }} Turn A call's position in the order. */
-
-export function expectScope() {
-  const scope = requestScope();
-  if (scope === undefined) throw unsupported("calls between Durable Objects", "call each object from the Worker's fetch handler");
-  return scope;
-}
 
 /**
  * @param {string} key
@@ -52,11 +45,12 @@ export class Channel {
    * @param {(reply: Message) => T} convert
    */
   async send(method, message, convert) {
-    const scope = expectScope();
+    // An object's event has no scope, because it waits for all of its calls anyway.
+    const scope = requestScope();
     const previous = this.#lastTurn;
     /** @type {Turn} */
     const turn = (this.#lastTurn = { startNext: undefined });
-    scope.beginStubCall();
+    scope?.beginStubCall();
     let bytes;
     try {
       if (previous !== undefined) await new Promise((resolve) => (previous.startNext = resolve));
@@ -68,7 +62,7 @@ export class Channel {
     } finally {
       if (turn.startNext === undefined) this.#lastTurn = undefined;
       else turn.startNext();
-      scope.endStubCall();
+      scope?.endStubCall();
     }
     const reply = decodeMessage(bytes);
     if (!("error" in reply.head)) return convert(reply);

@@ -5,8 +5,8 @@ import { BODY_HEADERS, CREDENTIAL_HEADERS, REDIRECTS_MAX, redirectsToGet } from 
 import { Request, partsOfRequest } from "../web/request.js";
 import { REDIRECTS, asFetched, responseOfParts } from "../web/response.js";
 import { URL } from "../web/url.js";
-import { expectScope } from "./channel.js";
 import { decodedContent } from "./content-encoding.js";
+import { requestScope } from "./request-scope.js";
 import { unsupported } from "./unsupported.js";
 import { isUpgrade, upgradeResponse } from "./upgrade.js";
 import { ForwardedSocket } from "./websocket.js";
@@ -74,7 +74,9 @@ function untilAborted(response, signal) {
 
 /** @type {(channel: Channel, head: RequestHead) => Response} */
 function forwardSocket({ key }, head) {
-  if (!isUpgrade(partsOfRequest(expectScope().request).headers)) throw unsupported("WebSockets from a Worker to an object", "forward a client's upgrade request");
+  const scope = requestScope();
+  if (scope === undefined) throw unsupported("WebSockets between Durable Objects", "forward the client's upgrade request from the Worker");
+  if (!isUpgrade(partsOfRequest(scope.request).headers)) throw unsupported("WebSockets from a Worker to an object", "forward a client's upgrade request");
   return upgradeResponse({ status: 101, webSocket: new ForwardedSocket(key, head) });
 }
 

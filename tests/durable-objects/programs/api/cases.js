@@ -238,7 +238,7 @@ const messageOf = (error) => error.message;
 
 /** The error of each case must contain its label. These do not run on workerd. */
 export const UNSUPPORTED = {
-  "calls between Durable Objects": inObject((_, env) => env.Probe.getByName("other").echo(1)),
+  "WebSockets between Durable Objects": inObject((_, env) => env.Probe.getByName("other").fetch("http://object/", { headers: { upgrade: "websocket" } })),
   "rolling back a transaction while other code": inObject(async ({ storage }) => {
     const write = sleep(1).then(() => storage.put("timeout", 1));
     await storage.transaction((transaction) => write.then(() => transaction.rollback()));

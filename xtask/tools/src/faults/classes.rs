@@ -1,5 +1,5 @@
-//! Runs TypeScript classes and workflows during a long sequence of faults, deploys and rollbacks. The load
-//! and its checks are in `tests/classes`, and use the typed client.
+//! Runs TypeScript classes, workflows and Durable Objects during a long sequence of faults, deploys and
+//! rollbacks. The load and its checks are in `tests/classes`.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -55,6 +55,8 @@ pub(super) fn run(cluster: &mut Cluster, faults: usize, seed: u64) -> Result<Fau
         Class::build("order", "orders", &["http:127.0.0.1", "call:ledgers"])?,
     ];
     classes.iter().try_for_each(|class| class.deploy(cluster, 0))?;
+    let shop = repository().join("tests/classes/shop");
+    cluster.cli(&["deploy", &shop.to_string_lossy()])?;
     run_with_load(cluster, &classes, faults, seed)
 }
 

@@ -230,7 +230,9 @@ impl ServedState {
         if let Some(reply) = reply.or_else(|| self.logged_reply(request, position)) {
             return Ok(PriorOutcome::from_reply(position, reply));
         }
-        let stored_reply = self.db.replies(self.copy)?.into_iter().find(|record| record.request == request);
+        // A call that commits in parts has several records.
+        let records = self.db.replies(self.copy)?.into_iter().filter(|record| record.request == request);
+        let stored_reply = records.max_by_key(|record| record.position);
         Ok(stored_reply.map_or(PriorOutcome::Executed(position), |record| {
             PriorOutcome::from_reply(record.position, record.reply)
         }))

@@ -3,9 +3,11 @@
 //! - [`timer_queue`] tracks due timers, and [`undelivered`] tracks outgoing messages. Both use a
 //!   [`location_set`].
 //! - [`subscriptions`] tracks the nodes that subscribe to an object, and their pending notifications.
-//! - [`queries`] holds the queries that guests make to other objects.
+//! - [`queries`] holds the queries that guests make to other objects, and [`object_calls`] holds the calls of
+//!   Durable Objects.
 
 pub mod location_set;
+pub mod object_calls;
 pub mod queries;
 pub mod subscriptions;
 pub mod timer_queue;
@@ -13,6 +15,7 @@ pub mod undelivered;
 
 use std::sync::Arc;
 
+use self::object_calls::ObjectCallQueue;
 use self::queries::QueryQueue;
 use self::subscriptions::Subscriptions;
 use self::timer_queue::TimerQueue;
@@ -29,6 +32,8 @@ pub struct FollowUp {
     pub subscriptions: Arc<Subscriptions>,
     /// The queries that guests make to other objects.
     pub queries: Arc<QueryQueue>,
+    /// The calls that Durable Objects make to other objects.
+    pub object_calls: Arc<ObjectCallQueue>,
 }
 
 impl FollowUp {
@@ -40,6 +45,7 @@ impl FollowUp {
             deliveries: Arc::default(),
             subscriptions: Arc::default(),
             queries: Arc::default(),
+            object_calls: Arc::default(),
         }
     }
 }

@@ -1,6 +1,7 @@
 //! A call as its shard task sees it: [`QueuedCall`] while it waits, and [`CallContext`] once it has started.
 
 use std::ops::Deref;
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -76,6 +77,17 @@ impl QueuedCall {
     }
 }
 
+/// The effects of the parts that a running call has committed.
+#[derive(Debug, Default)]
+pub(super) struct CallParts {
+    /// Whether the log has a batch with the call's ID.
+    pub(super) is_logged: AtomicBool,
+    /// Whether a part is committed, and so is everything that the call has read from earlier calls.
+    pub(super) is_committed: AtomicBool,
+    /// Whether a part has set or cancelled the timer that is firing.
+    pub(super) has_changed_timer: AtomicBool,
+}
+
 /// A started call, with everything that its steps need.
 pub(super) struct CallContext<'a> {
     pub(super) services: &'a TaskContext,
@@ -85,6 +97,7 @@ pub(super) struct CallContext<'a> {
     pub(super) workload: &'a Arc<Workload>,
     /// The workload's state on the shard, in the call's epoch.
     pub(super) handle: &'a Arc<StateHandle>,
+    pub(super) parts: CallParts,
 }
 
 impl CallContext<'_> {

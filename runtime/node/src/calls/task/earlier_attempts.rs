@@ -10,6 +10,9 @@ use crate::calls::outcome::CallOutcome;
 use crate::cluster::state::ShardState;
 use crate::problem::{Code, Problem};
 
+/// The status of the reply that is logged with a part of a call. No guest can return it.
+pub(super) const PARTIAL_STATUS: u16 = 0;
+
 /// Looks up a call by its request ID, and returns `None` if it is new. Otherwise returns its outcome, and the
 /// log position that must be committed before the outcome is released.
 ///
@@ -27,6 +30,9 @@ pub fn find_outcome(
     let (gate_position, given, message) = match state.earlier_attempt(request)? {
         PriorOutcome::NotExecuted => return Ok(None),
         PriorOutcome::Replied(gate_position, stored_reply) => match postcard::from_bytes(&stored_reply) {
+            Ok(GuestReply { status: PARTIAL_STATUS, .. }) => {
+                (gate_position, ReplySource::Now, PARTLY_EXECUTED)
+            }
             Ok(reply) => return Ok(Some((ran_outcome(version, ReplySource::Now, reply), gate_position))),
             Err(_) => (gate_position, ReplySource::Now, REPLY_LOST),
         },
@@ -55,6 +61,8 @@ pub fn find_outcome(
 /// The clients stop retrying when they find the text before the colon.
 const REPLY_LOST: &str = "the call was executed, but its reply is lost: it was too large to store, or \
     newer replies replaced it. Read the state instead of retrying";
+const PARTLY_EXECUTED: &str = "the call was interrupted after it had committed a part, so it is not run \
+    again, and its outcome is unknown. Check the state before retrying";
 const IN_DOUBT: &str = "the call was lost in transit too long ago to determine whether it was executed. \
     Check the state before retrying";
 const IN_DOUBT_BY_KEY: &str = "the call was lost in transit too long ago to determine whether it was \

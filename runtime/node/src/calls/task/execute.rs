@@ -67,7 +67,8 @@ impl ShardTask {
             Ok(run) => AuthorizedCall { context: cx, run },
             Err(denied) => return cx.reject(denied.into()),
         };
-        if cx.must_wait_for_flush() {
+        let move_delay = cx.delay_moves();
+        if move_delay.is_err() || cx.must_wait_for_flush() {
             return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
         }
         if input.kind.is_rate_limited()
@@ -87,6 +88,7 @@ impl ShardTask {
             return match &input.kind {
                 CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
                 CallKind::Command(command) => Box::pin(self.run_command(cx, command)).await,
+                _ if cx.is_deadlock_probe() => cx.list_awaited(),
                 _ => Box::pin(self.run_query(cx, &request, &query_guard.object)).await,
             };
         }
@@ -190,13 +192,15 @@ impl ShardTask {
         let is_discarded = is_preflight && !writes.is_empty();
         let write_result = match &answer {
             _ if warm.was_fenced() => Err(ShardWriteError::Fenced),
-            Ok(Ok(reply)) => match prepare_writes(cx, reply, writes) {
-                Ok(writes) if is_discarded || writes.is_empty() => Ok(LogEffect::Unchanged),
-                Ok(writes) => {
-                    cx.write(CallChanges { writes, idempotent, ..CallChanges::default() }, reply).await
+            Ok(Ok(reply)) => {
+                match cx.input.reserve_reply(reply).and_then(|()| prepare_writes(cx, reply, writes)) {
+                    Ok(writes) if is_discarded || writes.is_empty() => Ok(LogEffect::Unchanged),
+                    Ok(writes) => {
+                        cx.write(CallChanges { writes, idempotent, ..CallChanges::default() }, reply).await
+                    }
+                    Err(error) => Err(error),
                 }
-                Err(error) => Err(error),
-            },
+            }
             _ => Ok(LogEffect::Unchanged),
         };
         let write_result = cx.check_not_deleted(write_result.map_err(|error| warm.refine_fence_error(error)));
@@ -259,13 +263,12 @@ async fn deduplicate(
     }
 }
 
-/// Returns the writes to log for a call whose guest has replied.
-fn prepare_writes(
+/// Returns the writes to log for a call whose guest has replied, or commits a part.
+pub(super) fn prepare_writes(
     cx: &CallContext<'_>,
     reply: &GuestReply,
     writes: Vec<Write>,
 ) -> Result<Vec<Write>, ShardWriteError> {
-    cx.input.reserve_reply(reply)?;
     let GuestRequest { key, method, headers, .. } = &*cx.input.request;
     // A WebSocket message does not run as a query, and a method may have become read-only while its call was
     // queued.

@@ -11,6 +11,7 @@
 //! | operators' calls without a guest | `row_edits`, `sql`, `migrate`, `staged_restore`, `erasure` |
 //! | internal calls without a guest | `expiry`, `closed_sockets` |
 //! | waiting calls | [`abort`] for interrupts and lost epochs, `parking` |
+//! | Durable Objects that commit early or call others | `partial_commit`, `event_link` |
 //! | deduplication | [`earlier_attempts`] |
 //! | instances | the pool of [`instances`], `residents`; `request_gate` holds back outgoing requests |
 //! | writes | `history`, `large_values`, `page_patch`, `placement_guard`, and the [`query_lock`] |
@@ -22,6 +23,7 @@ mod closed_sockets;
 pub mod commit_latency;
 pub mod earlier_attempts;
 mod erasure;
+mod event_link;
 pub(crate) mod execute;
 mod expiry;
 pub(crate) mod failure_report;
@@ -36,6 +38,7 @@ mod messages;
 mod migrate;
 mod page_patch;
 mod parking;
+mod partial_commit;
 mod placement_guard;
 mod query;
 pub mod query_lock;
@@ -64,8 +67,8 @@ use shardloom_threads::stages;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::TaskTracker;
 
-use self::call::CallContext;
 pub use self::call::QueuedCall;
+use self::call::{CallContext, CallParts};
 use self::commit_latency::CommitLatency;
 use self::erasure::ErasureProgress;
 pub use self::erasure::ROWS_DELETED_HEADER;
@@ -336,7 +339,8 @@ impl ShardTask {
         }
         let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.kind);
         let mut tracker = self.track_call(&workload, recorder, started_at);
-        let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle };
+        let parts = CallParts::default();
+        let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle, parts };
         let mut gate = std::mem::take(&mut self.gate);
         let (mut cpu, damaged_reads) = (Duration::ZERO, handle.state.damaged_reads());
         let (mut completion, mut released_count) =
@@ -344,6 +348,7 @@ impl ShardTask {
         if handle.state.damaged_reads() != damaged_reads {
             completion.retry_after_damage();
         }
+        cx.account_for_parts(&mut completion);
         let CallCompletion { mut outcome, log_effect, upto } = completion;
         self.record_load(&cx, log_effect, cpu);
         if matches!(log_effect, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {

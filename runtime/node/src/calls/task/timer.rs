@@ -2,6 +2,7 @@
 
 use shardloom_cluster::mutation::Mutation;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use shardloom_api::location::CallCause;
@@ -258,7 +259,12 @@ async fn write_timer(
     next: Option<&Timer>,
     writes: Vec<Write>,
 ) -> Result<LogEffect, ShardWriteError> {
-    let writes = order_writes(AllRules, name.write(next)?, writes);
+    // The guest's own change wins (rule 31), even if it is already committed.
+    let writes = if cx.parts.has_changed_timer.load(Ordering::Relaxed) {
+        writes
+    } else {
+        order_writes(AllRules, name.write(next)?, writes)
+    };
     let changes = CallChanges { writes, is_stored: true, ..CallChanges::default() };
     // No caller waits for the reply.
     cx.write(changes, &empty_reply()).await

@@ -1,6 +1,7 @@
 //! The instance that runs a task's calls. It is recreated when the epoch or the version changes. A
 //! shard-scope task keeps its instance, and an object's task borrows one for each call.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -14,9 +15,11 @@ use shardloom_protocol::trailers;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, Position};
 use shardloom_sharding::protocol::messages::ShardEpoch;
+use tokio::sync::Notify;
 
 use super::ShardTask;
 use super::call::{AuthorizedCall, CallContext};
+use super::event_link::EventLink;
 use super::instances::ObservedState;
 use super::request_gate::RequestGate;
 use super::residents::PendingTimeouts;
@@ -41,6 +44,8 @@ pub struct WarmInstance {
     pub(super) revision: WorkloadRevision,
     /// Set if the workload may send HTTP requests.
     requests: Option<Arc<RequestGate>>,
+    /// Set if the instance is a Durable Object's own, except while it runs a call.
+    link: Option<EventLink>,
     /// Whether the instance is a resident object's own.
     is_resident: bool,
     /// Whether the guest's failures have [codes](failure_codes).
@@ -165,7 +170,7 @@ impl ShardTask {
     pub(super) async fn invoke(
         &mut self,
         cx: &AuthorizedCall<'_>,
-        warm: WarmInstance,
+        mut warm: WarmInstance,
         mut request: Request,
         view: Arc<dyn StateView>,
     ) -> Option<GuestRun> {
@@ -197,17 +202,33 @@ impl ShardTask {
             request.headers.push((CHECKPOINT_HEADER.to_owned(), true.to_string()));
         }
         warm.gate_requests(cx.handle);
-        let requests = warm.requests.clone();
-        let call_result = tokio::select! {
-            biased;
-            call_result = warm.call(request, deadline, view) => Some(call_result),
-            // Boxed on first use, because most calls finish without waiting.
-            () = async { Box::pin(cx.must_abort(self.queue.interrupts())).await } => None,
-            never = async { Box::pin(cx.park(requests.as_deref(), &mut self.busy_permit)).await } => {
-                match never {}
+        let (requests, mut link, notify) = (warm.requests.clone(), warm.link.take(), Notify::new());
+        let has_called = link.is_some().then_some(&notify);
+        let (call_result, commit_error) = {
+            let (interrupts, busy_permit) = (self.queue.interrupts(), &mut self.busy_permit);
+            let call = pin!(warm.call(request, deadline, view));
+            let event = pin!(async {
+                tokio::select! {
+                    biased;
+                    call_result = call => Some(call_result),
+                    // Boxed on first use, because most calls finish without waiting.
+                    () = async { Box::pin(cx.must_abort(interrupts)).await } => None,
+                    never = async { Box::pin(cx.park(requests.as_deref(), has_called, busy_permit)).await } => {
+                        match never {}
+                    }
+                }
+            });
+            match &mut link {
+                Some(link) => link.serve(cx, &notify, event).await,
+                None => (event.await, None),
             }
         };
-        let (warm, CallOutput { result, writes }) = call_result?;
+        let (mut warm, CallOutput { result, writes }) = call_result?;
+        warm.link = link;
+        if let Some(error) = commit_error {
+            let problem = cx.write_problem(warm.refine_fence_error(error))?;
+            return Some(GuestRun { warm, answer: Err(problem), writes: Vec::new() });
+        }
         if warm.last_call.leaves_timeouts() && !cx.may_leave_timeouts() {
             return None;
         }
@@ -269,15 +290,17 @@ impl ShardTask {
             Problem::new(Code::ShardUnavailable, detail)
         })?;
         // The compiled code can run even if the component's file is lost.
-        let has_failure_codes = workload.spec.has_durable_objects()
-            || self.context.guests.is_class(&workload.spec).await.unwrap_or(false);
+        let has_durable_objects = workload.spec.has_durable_objects();
+        let has_failure_codes =
+            has_durable_objects || self.context.guests.is_class(&workload.spec).await.unwrap_or(false);
         let limits = guests::limits(&workload.spec.limits);
         let mut setting = self.setting(workload, handle)?;
         let requests = setting.outgoing.take().map(RequestGate::new);
         setting.outgoing = requests.clone().map(|gate| gate as _);
-        let instance = Box::pin(HandlerInstance::instantiate(&handler, &limits, setting))
+        let mut instance = Box::pin(HandlerInstance::instantiate(&handler, &limits, setting))
             .await
             .map_err(|error| outcome::instantiate_problem(&error))?;
+        let link = (has_durable_objects && is_resident).then(|| EventLink::attach(&mut instance));
         let metrics = &self.context.metrics;
         metrics.instances_created.inc();
         let (epoch, revision, _gauge_guard) =
@@ -287,6 +310,7 @@ impl ShardTask {
             epoch,
             revision,
             requests,
+            link,
             is_resident,
             has_failure_codes,
             last_call: LastCall::Completed(Timeouts::None),

@@ -15,6 +15,7 @@ mod interrupt;
 pub mod live;
 pub(crate) mod login;
 pub mod messages;
+pub mod object_calls;
 pub mod web;
 
 use std::sync::Arc;

@@ -1,5 +1,7 @@
 // One object in its resident instance.
 
+import * as partialCommits from "shardloom:shard/partial-commits@0.1.0";
+
 import { currentCall } from "../../call.js";
 import { Background } from "../../class/background.js";
 import { log } from "../../log.js";
@@ -134,8 +136,10 @@ export class Session {
    * @param {() => T | Promise<T>} event
    */
   run(event) {
+    const call = /** @type {import("../../call.js").Call} */ (currentCall());
     // As on workerd, an uncaught error leaves the earlier writes in place.
-    /** @type {import("../../call.js").Call} */ (currentCall()).isStrict = false;
+    call.isStrict = false;
+    call.guard = this.commit;
     return this.background.run(this.#backgroundHooks, event);
   }
 
@@ -147,6 +151,14 @@ export class Session {
   runExtensions() {
     return this.run(() => this.#awaitExtensions());
   }
+
+  /** Makes the event's writes so far durable, except those of an open transaction. It runs before each request and each call. */
+  commit = () => {
+    expectCall("storage can be used");
+    this.alarm.store(savepointCount > 0 ? this.#transactionStart?.alarmChange : this.alarm.change);
+    this.sockets.forgetClosing();
+    partialCommits.commit();
+  };
 
   /** Writes what the call has changed only in memory. */
   flush() {

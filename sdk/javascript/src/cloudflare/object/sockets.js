@@ -84,6 +84,14 @@ export class SocketRegistry {
     this.#hibernating = undefined;
   }
 
+  /** Deletes the record of a socket whose close handler commits a part, so that a retry of the hook does not run the handler again. */
+  forgetClosing() {
+    if (this.#closing === undefined) return;
+    for (const [id, socket] of this.#sockets) {
+      if (socket === this.#closing && state.getText(recordKey(id)) !== undefined) state.delete(recordKey(id));
+    }
+  }
+
   /** @type {(id: string, socket: WebSocket) => void} */
   bind(id, socket) {
     this.#unbound.delete(socket);
@@ -112,6 +120,7 @@ export class SocketRegistry {
 
   /** @param {string} id */
   remove(id) {
+    if (this.#sockets.get(id) === this.#closing) this.#closing = undefined;
     this.#sockets.delete(id);
     this.#hibernating = undefined;
     if (!this.#listening.delete(id)) state.delete(recordKey(id));

@@ -1,4 +1,4 @@
-// The object's alarm, as one timer. A change stays in memory until the call ends, so that a transaction can undo it.
+// The object's alarm, as one timer. A change stays in memory until the call commits, so that a transaction can undo it.
 
 import { decode, encode } from "#engine";
 
@@ -16,9 +16,17 @@ const FIRST_RETRY_MS = 2000;
 /** @type {(body: Uint8Array) => Attempt} */
 const attemptOf = (body) => JSON.parse(decode(body) ?? "");
 
+/** @param {Alarm["change"]} change */
+function writeTimer(change) {
+  if (change === null) timers.cancel(ALARM);
+  else if (change !== undefined) timers.set(ALARM, { at: change }, ALARM, JSON.stringify({ scheduledTime: change, retryCount: 0 }));
+}
+
 export class Alarm {
   /** @type {number | null | undefined} The time that this call has set, or null if it has deleted the alarm. */
   change;
+  /** @type {Alarm["change"]} The change that a part of this call has stored. */
+  #storedChange;
   #isRunning = false;
   /** @type {Attempt | undefined} */
   #attempt;
@@ -87,10 +95,20 @@ export class Alarm {
     return failure && { headers: [/** @type {[string, string]} */ (["shardloom-outcome", failure.outcome])], body: encode(failure.reason) };
   }
 
+  /**
+   * Writes a change with a part of the call, unless an earlier part has it.
+   *
+   * @param {Alarm["change"]} change
+   */
+  store(change) {
+    if (change !== this.#storedChange) writeTimer(change);
+    this.#storedChange = change;
+  }
+
+  /** Writes the change even if a part has it, because it replaces the timer of a retry. */
   flush() {
-    if (this.change === null) timers.cancel(ALARM);
-    else if (this.change !== undefined) timers.set(ALARM, { at: this.change }, ALARM, JSON.stringify({ scheduledTime: this.change, retryCount: 0 }));
-    this.change = undefined;
+    writeTimer(this.change);
+    this.change = this.#storedChange = undefined;
     this.#isRunning = false;
   }
 }

@@ -168,8 +168,9 @@ export class DurableObjectStorage extends Operations {
     if (manifest.compatibility.deleteAllDeletesAlarm) this.#session.alarm.change = null;
   }
 
-  /** Writes become durable when the call ends, before its reply and frames leave. */
-  async sync() {}
+  async sync() {
+    this.#session.commit();
+  }
 
   async getCurrentBookmark() {
     throw unsupported("getCurrentBookmark", USE_HISTORY);
