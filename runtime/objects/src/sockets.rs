@@ -34,8 +34,8 @@ use crate::timers::{SOCKETS, Timer, TimerName};
 
 /// The reply header that requests a close notification.
 const WHEN_CLOSED: &str = "shardloom-when-closed";
-/// The header of a close hook that has the close code, a space and the percent-encoded reason. It is absent if
-/// the connection broke.
+/// The header of a close hook that has the close code, a space and the percent-encoded reason. It is absent
+/// if the connection broke.
 const CLOSE_HEADER: &str = "shardloom-close";
 /// Interval between polls of a key's sockets. Each poll writes a batch. Two polls suffice to report a close
 /// within a minute.
