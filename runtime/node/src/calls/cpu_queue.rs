@@ -10,7 +10,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(2);
 
 /// The calls of one workload that wait for CPU time, in FIFO order.
 #[derive(Debug)]
-pub struct CpuQueue(Semaphore);
+pub(super) struct CpuQueue(Semaphore);
 
 impl Default for CpuQueue {
     fn default() -> CpuQueue {
@@ -20,7 +20,7 @@ impl Default for CpuQueue {
 
 impl CpuQueue {
     /// Returns whether a new call has to [`wait`](Self::wait).
-    pub fn is_blocking(&self, workload: &str) -> bool {
+    pub(super) fn is_blocking(&self, workload: &str) -> bool {
         self.0.available_permits() == 0 || is_cpu_saturated(workload)
     }
 
@@ -28,7 +28,7 @@ impl CpuQueue {
     ///
     /// # Cancel safety
     /// Dropping the future loses its position in the queue.
-    pub async fn wait(&self, workload: &str) {
+    pub(super) async fn wait(&self, workload: &str) {
         let _turn = self.0.acquire().await;
         while is_cpu_saturated(workload) {
             tokio::time::sleep(POLL_INTERVAL).await;
