@@ -8,11 +8,15 @@
 
 // The options of `execute`, and the bits of its result. `../src/sql/sandbox.rs` has the same constants.
 enum { REOPEN = 1, NEW_CALL = 2, READ_ONLY = 4, MIGRATION = 8, HAS_VALUES = 16, DUMP = 32, DISCARD = 64 };
-enum { IN_TRANSACTION = 1, IS_CUSTOMIZED = 2, MAY_ORPHAN_ROWS = 4 };
+enum { OPEN_CURSOR = 128, READ_CURSOR = 256, CLOSE_CURSOR = 512 };
+enum { IN_TRANSACTION = 1, IS_CUSTOMIZED = 2, MAY_ORPHAN_ROWS = 4, HAS_CURSOR = 8, HAS_ALL_CURSORS = 16 };
 
 // The number of prepared statements that a connection retains, and the longest text of one. An application's
 // frequent statements fit, but generated ones with inline data do not fill the memory.
 enum { CACHED_STATEMENTS_MAX = 64, CACHED_TEXT_BYTES_MAX = 8 << 10 };
+// The number of open cursors. Each pins pages, and may hold a sorted copy of its rows. A further statement returns
+// all of its rows at once.
+enum { OPEN_CURSORS_MAX = 64 };
 
 // Pragmas whose argument selects what to read, or is stored in the database.
 static const char *const STATELESS_PRAGMAS[] = {
@@ -32,15 +36,29 @@ static const char *const WRITE_KEYWORDS[] = {"INSERT", "UPDATE", "DELETE", "REPL
 static const char *const QUOTA_EXEMPT_KEYWORDS[] = {"DELETE", "DROP", "BEGIN", NULL};
 
 typedef struct {
+  // NULL if the statement does not belong in the cache.
   char *text;
   uint32_t bytes;
   sqlite3_stmt *statement;
 } CachedStatement;
 
+// A read-only statement that is paused between two rows.
+typedef struct {
+  uint64_t id;
+  CachedStatement entry;
+} Cursor;
+
+// `fail` returns false, which is FAILED.
+typedef enum { FAILED, FINISHED, PAUSED } Outcome;
+
 static sqlite3 *db;
-// Most recently used first.
+// Most recently used first. A statement leaves the cache while it runs or is paused.
 static CachedStatement cache[CACHED_STATEMENTS_MAX];
+static Cursor cursors[OPEN_CURSORS_MAX];
+static int cursor_count;
 static uint32_t options;
+// The cursor that this `execute` opens, reads or closes.
+static uint64_t cursor_id;
 // Whether the connection has temporary objects or changed settings.
 static bool is_customized;
 // Whether this `execute` has changed rows or dropped a table.
@@ -145,9 +163,48 @@ static void evict(CachedStatement *entry) {
   *entry = (CachedStatement){0};
 }
 
+static CachedStatement take_cached(int index) {
+  CachedStatement entry = cache[index];
+  memmove(&cache[index], &cache[index + 1], (CACHED_STATEMENTS_MAX - 1 - index) * sizeof entry);
+  cache[CACHED_STATEMENTS_MAX - 1] = (CachedStatement){0};
+  return entry;
+}
+
+// Ends a statement, and moves it to the front of the cache if it belongs there.
+static void release(CachedStatement entry) {
+  if (!entry.text) {
+    sqlite3_finalize(entry.statement);
+    return;
+  }
+  sqlite3_reset(entry.statement);
+  sqlite3_clear_bindings(entry.statement);
+  evict(&cache[CACHED_STATEMENTS_MAX - 1]);
+  memmove(&cache[1], &cache[0], (CACHED_STATEMENTS_MAX - 1) * sizeof entry);
+  cache[0] = entry;
+}
+
+// Returns the cursor with `cursor_id`, or NULL.
+static Cursor *find_cursor(void) {
+  for (int index = 0; index < cursor_count; index++) {
+    if (cursors[index].id == cursor_id) return &cursors[index];
+  }
+  return NULL;
+}
+
+static void close_cursor(Cursor *cursor) {
+  if (!cursor) return;
+  release(cursor->entry);
+  *cursor = cursors[--cursor_count];
+}
+
+static void close_all_cursors(void) {
+  while (cursor_count > 0) close_cursor(&cursors[0]);
+}
+
 static bool reopen(void) {
   // The file now belongs to another call, so the old connection must not roll back into it.
   vfs_set_detached(true);
+  close_all_cursors();
   for (int index = 0; index < CACHED_STATEMENTS_MAX; index++) evict(&cache[index]);
   if (sqlite3_close(db) != SQLITE_OK) __builtin_trap();
   vfs_set_detached(false);
@@ -164,6 +221,7 @@ static bool reopen(void) {
 // Returns to the file as of the last flush, and retains temporary objects and settings. SQLite reads a file again
 // only after it has released its lock.
 static bool discard(void) {
+  close_all_cursors();
   sqlite3_exec(db, "ROLLBACK", NULL, NULL, NULL);
   int code = sqlite3_exec(db, "PRAGMA main.locking_mode = NORMAL; PRAGMA schema_version", NULL, NULL, NULL);
   if (code != SQLITE_OK) return fail_from_db();
@@ -227,7 +285,7 @@ static bool is_one_of(sqlite3_stmt *statement, const char *const *keyword) {
   return *keyword != NULL;
 }
 
-static bool bind_and_step(sqlite3_stmt *statement) {
+static bool start(sqlite3_stmt *statement) {
   bool is_write = !sqlite3_stmt_readonly(statement);
   if (options & READ_ONLY && is_write && !sqlite3_stmt_isexplain(statement)) {
     return fail(SQLITE_READONLY, "the statement writes to the database, but the call is read-only");
@@ -238,6 +296,12 @@ static bool bind_and_step(sqlite3_stmt *statement) {
     if (!bind(statement, index)) return false;
   }
   if (is_write && !(options & MIGRATION) && !is_one_of(statement, QUOTA_EXEMPT_KEYWORDS)) host_require_quota();
+  return true;
+}
+
+// Sends a statement's remaining rows. If `may_pause`, it sends only one batch.
+static Outcome send_rows(sqlite3_stmt *statement, bool may_pause) {
+  bool is_write = !sqlite3_stmt_readonly(statement);
   host_start_result();
   // The first step may prepare the statement again, with other columns.
   int code = sqlite3_step(statement), columns = sqlite3_column_count(statement);
@@ -245,30 +309,41 @@ static bool bind_and_step(sqlite3_stmt *statement) {
   for (int column = 0; column < columns; column++) {
     host_add_column(sqlite3_column_name(statement, column), sqlite3_column_decltype(statement, column));
   }
-  while (code == SQLITE_ROW) {
-    // A reset would commit a statement with RETURNING, but an interrupt rolls it back.
-    if (!send_row(statement, columns)) sqlite3_interrupt(db);
-    code = sqlite3_step(statement);
+  for (; code == SQLITE_ROW; code = sqlite3_step(statement)) {
+    if (!send_row(statement, columns)) {
+      if (!is_write) return FAILED;
+      // A reset would commit a statement with RETURNING, but an interrupt rolls it back. An interrupt lasts until
+      // no statement is active.
+      close_all_cursors();
+      sqlite3_interrupt(db);
+    }
+    if (may_pause && host_is_batch_full()) return PAUSED;
   }
   if (code != SQLITE_DONE) return fail_from_db();
   int64_t changes = is_write && is_one_of(statement, WRITE_KEYWORDS) ? sqlite3_changes64(db) : 0;
   host_end_result(changes, sqlite3_last_insert_rowid(db));
-  return true;
+  return FINISHED;
 }
 
-static bool run(sqlite3_stmt *statement) {
-  bool is_ok = bind_and_step(statement);
-  sqlite3_reset(statement);
-  sqlite3_clear_bindings(statement);
-  return is_ok;
+// Runs a statement, and takes ownership of it. Only the last one of a text can become a cursor.
+static bool run(CachedStatement entry, bool is_last) {
+  bool may_pause =
+      is_last && options & OPEN_CURSOR && cursor_count < OPEN_CURSORS_MAX && sqlite3_stmt_readonly(entry.statement);
+  Outcome outcome = start(entry.statement) ? send_rows(entry.statement, may_pause) : FAILED;
+  if (outcome == PAUSED) {
+    cursors[cursor_count++] = (Cursor){cursor_id, entry};
+  } else {
+    release(entry);
+  }
+  return outcome != FAILED;
 }
 
-// Moves an entry to the front of the cache, and runs it.
-static void run_cached(int index) {
-  CachedStatement entry = cache[index];
-  memmove(&cache[1], &cache[0], index * sizeof entry);
-  cache[0] = entry;
-  run(entry.statement);
+static void read_cursor(Cursor *cursor) {
+  if (!cursor) {
+    fail(SQLITE_ABORT, "the cursor has been closed, possibly by a statement that exceeded a limit");
+  } else if (send_rows(cursor->entry.statement, true) != PAUSED) {
+    close_cursor(cursor);
+  }
 }
 
 // Runs each statement of `text`, and takes ownership of it.
@@ -276,7 +351,7 @@ static void run_text(char *text, uint32_t bytes) {
   for (int index = 0; index < CACHED_STATEMENTS_MAX && cache[index].text; index++) {
     if (cache[index].bytes == bytes && memcmp(cache[index].text, text, bytes) == 0) {
       free(text);
-      run_cached(index);
+      run(take_cached(index), true);
       return;
     }
   }
@@ -295,17 +370,15 @@ static void run_text(char *text, uint32_t bytes) {
     if (foreign_keys_setting >= 0) sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, foreign_keys_setting, NULL);
     rest = skip_blank(rest);
     if (statement && is_cacheable && !*rest) {
-      evict(&cache[CACHED_STATEMENTS_MAX - 1]);
-      cache[CACHED_STATEMENTS_MAX - 1] = (CachedStatement){text, bytes, statement};
-      run_cached(CACHED_STATEMENTS_MAX - 1);
+      run((CachedStatement){text, bytes, statement}, true);
       return;
     }
     if (*rest && options & HAS_VALUES) {
       is_ok = fail(SQLITE_MISUSE, "parameters can only be bound to a single statement");
+      sqlite3_finalize(statement);
     } else if (statement) {
-      is_ok = run(statement);
+      is_ok = run((CachedStatement){.statement = statement}, !*rest);
     }
-    sqlite3_finalize(statement);
     // The next statement may open a transaction, whose failure must not undo this one.
     if (is_ok && *rest && !(options & MIGRATION) && sqlite3_get_autocommit(db)) is_ok = host_flush();
   }
@@ -313,29 +386,44 @@ static void run_text(char *text, uint32_t bytes) {
   free(text);
 }
 
-// Runs the host's statement, which has `bytes` bytes. Returns the state of the connection.
+static void run_host_text(uint32_t bytes) {
+  char *text = malloc(bytes + 1);
+  if (!text) {
+    fail(SQLITE_NOMEM, "out of memory");
+    return;
+  }
+  host_copy_statement(text);
+  text[bytes] = 0;
+  run_text(text, bytes);
+}
+
+// Runs the host's statement, which has `bytes` bytes, or uses a cursor. Returns the state of the connection.
 __attribute__((export_name("execute"))) uint32_t execute(uint32_t bytes, uint32_t value_bytes_max,
-                                                         uint32_t new_options) {
+                                                         uint32_t new_options, uint64_t new_cursor_id) {
   options = new_options;
+  cursor_id = new_cursor_id;
   may_orphan_rows = false;
   if (options & REOPEN && !reopen()) return IS_CUSTOMIZED;
   if (options & DISCARD && !discard()) return IS_CUSTOMIZED;
   if (options & DUMP) allow_dump();
   sqlite3_update_hook(db, options & MIGRATION ? note_row : NULL, NULL);
   int64_t changes_before = sqlite3_total_changes64(db);
-  if (options & NEW_CALL) sqlite3_set_last_insert_rowid(db, 0);
+  if (options & NEW_CALL) {
+    close_all_cursors();
+    sqlite3_set_last_insert_rowid(db, 0);
+  }
   sqlite3_limit(db, SQLITE_LIMIT_LENGTH, value_bytes_max);
   if (options & MIGRATION) sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 0, NULL);
-  char *text = malloc(bytes + 1);
-  if (text) {
-    host_copy_statement(text);
-    text[bytes] = 0;
-    run_text(text, bytes);
+  if (options & READ_CURSOR) {
+    read_cursor(find_cursor());
+  } else if (options & CLOSE_CURSOR) {
+    close_cursor(find_cursor());
   } else {
-    fail(SQLITE_NOMEM, "out of memory");
+    run_host_text(bytes);
   }
   if (options & MIGRATION) sqlite3_db_config(db, SQLITE_DBCONFIG_ENABLE_FKEY, 1, NULL);
   may_orphan_rows |= sqlite3_total_changes64(db) != changes_before;
   return (sqlite3_get_autocommit(db) ? 0 : IN_TRANSACTION) | (is_customized ? IS_CUSTOMIZED : 0) |
-         (may_orphan_rows ? MAY_ORPHAN_ROWS : 0);
+         (may_orphan_rows ? MAY_ORPHAN_ROWS : 0) | (find_cursor() ? HAS_CURSOR : 0) |
+         (cursor_count == OPEN_CURSORS_MAX ? HAS_ALL_CURSORS : 0);
 }

@@ -46,6 +46,7 @@ HOST(add_real) void host_add_real(double value);
 HOST(add_text) void host_add_text(const void *text, uint32_t bytes);
 HOST(add_blob) void host_add_blob(const void *blob, uint32_t bytes);
 HOST(end_row) bool host_end_row(void);
+HOST(is_batch_full) bool host_is_batch_full(void);
 HOST(end_result) void host_end_result(int64_t changes, int64_t last_insert_rowid);
 // Reports an error. The host retains the first one, which may be its own.
 HOST(fail) void host_fail(int code, const char *message);

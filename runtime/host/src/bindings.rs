@@ -88,9 +88,15 @@ pub(crate) mod text {
 pub(crate) mod sql {
     wasmtime::component::bindgen!({
         path: "../../wit",
-        interfaces: "import shardloom:shard/sql@0.1.0;",
+        interfaces: "import shardloom:shard/sql@0.1.0; import shardloom:shard/sql-cursors@0.1.0;",
         // A long statement yields its thread, and traps when the call runs out of time.
-        imports: { "shardloom:shard/sql.execute": async | trappable, default: trappable },
+        imports: {
+            "shardloom:shard/sql.execute": async | trappable,
+            "shardloom:shard/sql-cursors.open": async | trappable,
+            "shardloom:shard/sql-cursors.read": async | trappable,
+            "shardloom:shard/sql-cursors.close": async | trappable,
+            default: trappable,
+        },
         additional_derives: [PartialEq],
     });
 }

@@ -11,7 +11,7 @@ use crate::bindings::shard_handler::shardloom::shard::{
 };
 use crate::bindings::shard_handler::wasi::config::store as config;
 use crate::bindings::shard_handler::wasi::logging::logging;
-use crate::bindings::sql::shardloom::shard::sql;
+use crate::bindings::sql::shardloom::shard::{sql, sql_cursors};
 use crate::bindings::text::shardloom::shard::text;
 use crate::guest::Guest;
 use crate::keyvalue;
@@ -47,6 +47,7 @@ pub(crate) fn link<'a>(
     transaction::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     partial_commits::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     sql::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    sql_cursors::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     text::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     crypto::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 27] = [
+const HANDLER_GRANTS: [&str; 28] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -36,6 +36,7 @@ const HANDLER_GRANTS: [&str; 27] = [
     TRANSACTION,
     RANGES,
     SQL,
+    "shardloom:shard/sql-cursors@0.1.",
     "shardloom:shard/shard-info@0.1.",
     CRYPTO,
     "shardloom:shard/objects@0.1.",

@@ -5,7 +5,7 @@ use std::mem::{replace, take};
 use shardloom_objects::page_file::PageFile;
 
 use super::call_scope::CallScope;
-use super::sandbox::{ConnectionState, NEW_CALL, REOPEN, Sandbox};
+use super::sandbox::{ConnectionState, CursorRequest, NEW_CALL, REOPEN, Sandbox};
 use super::{ResultSet, SqlEngine, SqlError, SqlResult, Statement};
 
 /// A sandbox, and what is known about its connection.
@@ -61,7 +61,17 @@ impl Connection {
         options: u32,
         scope: &CallScope<'_>,
     ) -> SqlResult<ResultSet> {
-        self.sandbox.run(statement, options | take(&mut self.next_options), scope).await
+        self.run_with_cursor(statement, options, CursorRequest::default(), scope).await
+    }
+
+    pub(super) async fn run_with_cursor(
+        &mut self,
+        statement: Statement,
+        options: u32,
+        cursor: CursorRequest,
+        scope: &CallScope<'_>,
+    ) -> SqlResult<ResultSet> {
+        self.sandbox.run(statement, options | take(&mut self.next_options), cursor, scope).await
     }
 
     /// Makes the next statement start without temporary objects and changed settings.

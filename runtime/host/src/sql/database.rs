@@ -5,7 +5,7 @@
 //! 1. A connection is reused only if it has no state of its own, and its cache is of the file that the call
 //!    sees. `Connection::attach` decides that.
 //! 2. Pages reach the call's transaction only between SQL transactions, and all at once. If SQLite may have
-//!    left the file half-written, its cache and the buffered pages are dropped. `Database::execute` does
+//!    left the file half-written, its cache and the buffered pages are dropped. `Database::run` does
 //!    both.
 
 use std::mem::replace;
@@ -14,10 +14,11 @@ use std::time::Instant;
 
 use super::call_scope::CallScope;
 use super::connection::Connection;
+use super::cursors::CursorIds;
 use super::error::{ERROR, FULL};
 use super::idle::IdleSlot;
 use super::migrations::MigrationList;
-use super::sandbox::{DISCARD, DUMP, READ_ONLY};
+use super::sandbox::{ConnectionState, CursorRequest, DISCARD, DUMP, READ_ONLY};
 use super::{Migration, ResultSet, SqlEngine, SqlError, SqlResult, Statement};
 
 /// The largest sandbox that is retained after a call. A full page cache fits. WebAssembly memory cannot
@@ -30,6 +31,7 @@ pub(crate) struct Database {
     migrations: MigrationList,
     /// Whether statements are part of a dump.
     pub(super) is_loading_dump: bool,
+    pub(super) cursor_ids: CursorIds,
     /// Created by the first statement, and absent while one runs.
     connection: Option<Box<Connection>>,
     /// Holds the connection instead after [`Database::release`].
@@ -42,6 +44,7 @@ impl Database {
             engine,
             migrations: MigrationList::default(),
             is_loading_dump: false,
+            cursor_ids: CursorIds::default(),
             connection: None,
             idle: Arc::new(IdleSlot::new()),
         }
@@ -56,12 +59,17 @@ impl Database {
     }
 
     pub(crate) fn is_in_transaction(&self) -> bool {
+        self.connection_state().is_in_transaction()
+    }
+
+    pub(super) fn connection_state(&self) -> ConnectionState {
         let connection = self.connection.as_ref().filter(|connection| connection.is_attached);
-        connection.is_some_and(|connection| connection.state().is_in_transaction())
+        connection.map(|connection| connection.state()).unwrap_or_default()
     }
 
     /// Ends the use of the current file, because the call has ended or has discarded its changes.
     pub(crate) fn detach(&mut self) {
+        self.cursor_ids.end_call();
         self.connection.take_if(|connection| connection.sandbox.memory_bytes() > RETAINED_BYTES_MAX);
         if let Some(connection) = &mut self.connection {
             connection.is_attached = false;
@@ -96,6 +104,15 @@ impl Database {
         statement: Statement,
         scope: &CallScope<'_>,
     ) -> SqlResult<ResultSet> {
+        self.run(statement, CursorRequest::default(), scope).await
+    }
+
+    pub(super) async fn run(
+        &mut self,
+        statement: Statement,
+        cursor: CursorRequest,
+        scope: &CallScope<'_>,
+    ) -> SqlResult<ResultSet> {
         if let Err(closed) = scope.transaction.with(|_| Ok(()))? {
             return Ok(Err(closed.into()));
         }
@@ -111,7 +128,7 @@ impl Database {
                 } else {
                     0
                 };
-                let mut result = connection.run(statement, options, scope).await?;
+                let mut result = connection.run_with_cursor(statement, options, cursor, scope).await?;
                 let mut is_usable = !result.as_ref().is_err_and(SqlError::is_storage_failure);
                 if is_usable && let Err(error) = connection.sandbox.flush()? {
                     is_usable = false;

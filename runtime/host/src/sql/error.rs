@@ -7,6 +7,7 @@ use crate::stop::{LimitHit, truncate};
 use crate::transaction_slot::TransactionClosed;
 
 pub(super) const ERROR: u32 = 1;
+pub(super) const ABORT: u32 = 4;
 pub(super) const NOMEM: u32 = 7;
 pub(super) const INTERRUPT: u32 = 9;
 pub(super) const FULL: u32 = 13;

@@ -7,11 +7,12 @@
 //!   input and output.
 //! - `database`: the SQL state of a guest's instance; `call_scope`: its current call; `connection`: reuse
 //!   between calls; `idle`: its lifetime; `migrations`: the history of the schema; `migration_backoff`:
-//!   failed attempts.
+//!   failed attempts; `cursors`: results that are read in batches.
 //! - `session`: access without a guest; `script`: an operator's scripts and dumps.
 
 mod call_scope;
 mod connection;
+mod cursors;
 mod database;
 mod engine;
 mod error;
@@ -31,8 +32,10 @@ mod table_changes;
 mod values;
 
 pub use crate::bindings::sql::shardloom::shard::sql::{Migration, ResultSet, SqlError, SqlValue};
+pub use crate::bindings::sql::shardloom::shard::sql_cursors::Batch;
 pub use crate::transaction_slot::OpenTransaction;
 pub(crate) use call_scope::CallScope;
+pub use cursors::CursorOperation;
 pub(crate) use database::Database;
 pub(crate) use engine::MODULE;
 pub use engine::SqlEngine;

@@ -8,6 +8,10 @@ use super::{ResultSet, SqlError, SqlValue};
 /// The size that each value counts as, besides its text or blob. A value takes this much in a guest's memory.
 const VALUE_OVERHEAD_BYTES: u64 = 16;
 
+/// The size at which a cursor's batch ends. It bounds the work for rows that are never used, and is still
+/// far more work than the host call.
+const BATCH_BYTES: u64 = 64 << 10;
+
 /// A result in progress.
 #[derive(Debug)]
 pub(super) struct ResultBuilder {
@@ -36,6 +40,11 @@ impl ResultBuilder {
             self.row.reserve_exact(self.result.columns.len().saturating_sub(self.row.len()));
             self.row.push(create());
         }
+    }
+
+    /// Returns whether a cursor must pause. Half of a low limit stays free for the batch's last row.
+    pub(super) fn is_batch_full(&self, rows_max: u32) -> bool {
+        self.result.rows.len() >= rows_max as usize || self.bytes >= BATCH_BYTES.min(self.bytes_max / 2)
     }
 
     pub(super) fn end_row(&mut self) -> Result<(), SqlError> {

@@ -29,6 +29,9 @@ pub(super) const MIGRATION: u32 = 8;
 const HAS_VALUES: u32 = 16;
 pub(super) const DUMP: u32 = 32;
 pub(super) const DISCARD: u32 = 64;
+pub(super) const OPEN_CURSOR: u32 = 128;
+pub(super) const READ_CURSOR: u32 = 256;
+pub(super) const CLOSE_CURSOR: u32 = 512;
 
 /// The module of the imports.
 const HOST: &str = "host";
@@ -51,13 +54,31 @@ impl ConnectionState {
     pub(super) fn may_orphan_rows(self) -> bool {
         self.0 & 4 != 0
     }
+
+    /// Returns whether the run's cursor is open.
+    pub(super) fn has_cursor(self) -> bool {
+        self.0 & 8 != 0
+    }
+
+    /// Returns whether `OPEN_CURSORS_MAX` cursors are open.
+    pub(super) fn has_all_cursors(self) -> bool {
+        self.0 & 16 != 0
+    }
+}
+
+/// A run's use of a cursor. The default uses none.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct CursorRequest {
+    pub(super) option: u32,
+    pub(super) id: u64,
+    pub(super) rows: u32,
 }
 
 /// An instance of SQLite, which has one connection.
 pub(super) struct Sandbox {
     _slot: InstanceSlot,
     store: Store<SandboxData>,
-    execute: TypedFunc<(u32, u32, u32), u32>,
+    execute: TypedFunc<(u32, u32, u32, u64), u32>,
     pub(super) connection: ConnectionState,
 }
 
@@ -80,6 +101,8 @@ pub(super) struct SandboxData {
     /// The index of the value that is being bound.
     selected_value: usize,
     result: ResultBuilder,
+    /// The number of rows after which the run's cursor pauses.
+    batch_rows: u32,
     /// The first error of the current run.
     error: Option<SqlError>,
 }
@@ -109,6 +132,7 @@ impl Sandbox {
             statement: Statement::default(),
             selected_value: 0,
             result: ResultBuilder::new(scope.limits.reply_bytes),
+            batch_rows: 0,
             error: None,
         };
         let mut store = Store::new(engine.pre.module().engine(), data);
@@ -156,13 +180,16 @@ impl Sandbox {
         &mut self,
         statement: Statement,
         mut options: u32,
+        cursor: CursorRequest,
         scope: &CallScope<'_>,
     ) -> SqlResult<ResultSet> {
         let value_bytes_max = scope.limits.value_bytes;
         options |= if statement.values.is_empty() { 0 } else { HAS_VALUES };
-        let arguments = (u32::try_from(statement.text.len())?, value_bytes_max, options);
+        let arguments =
+            (u32::try_from(statement.text.len())?, value_bytes_max, options | cursor.option, cursor.id);
         let data = self.store.data_mut();
         data.statement = statement;
+        data.batch_rows = cursor.rows;
         data.is_read_only = scope.is_read_only;
         data.time_limiter = scope.time_limiter.clone();
         data.limiter.clear_hit();
@@ -378,6 +405,9 @@ fn link_output(linker: &mut Linker<SandboxData>) -> wasmtime::Result<()> {
     linker.func_wrap(HOST, "end_row", |mut caller: SandboxCaller| {
         let result = caller.data_mut().result.end_row();
         caller.data_mut().check(result)
+    })?;
+    linker.func_wrap(HOST, "is_batch_full", |caller: SandboxCaller| {
+        u32::from(caller.data().result.is_batch_full(caller.data().batch_rows))
     })?;
     linker.func_wrap(
         HOST,

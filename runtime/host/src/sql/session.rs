@@ -3,10 +3,14 @@
 use std::fmt;
 use std::time::{Duration, Instant};
 
+use futures::future::BoxFuture;
 use shardloom_objects::transaction::Transaction;
 
 use super::call_scope::CallScope;
-use super::{Database, Migration, OpenTransaction, ResultSet, SqlEngine, SqlError, Statement};
+use super::{
+    Batch, CursorOperation, Database, Migration, OpenTransaction, ResultSet, SqlEngine, SqlError, SqlResult,
+    Statement,
+};
 use crate::call::CallError;
 use crate::clock::Clock;
 use crate::cpu_time::TimeLimiter;
@@ -62,6 +66,26 @@ impl SqlSession {
         call: SqlCall<'_>,
         statement: &Statement,
     ) -> Result<Result<ResultSet, SqlError>, CallError> {
+        let statement = statement.clone();
+        self.run(transaction, call, |database, scope| Box::pin(database.execute(statement, scope))).await
+    }
+
+    /// Like [`Self::execute`], but reads a result in batches.
+    pub async fn use_cursor(
+        &mut self,
+        transaction: &mut Transaction,
+        call: SqlCall<'_>,
+        operation: CursorOperation,
+    ) -> Result<Result<Batch, SqlError>, CallError> {
+        self.run(transaction, call, |database, scope| Box::pin(database.use_cursor(operation, scope))).await
+    }
+
+    async fn run<T>(
+        &mut self,
+        transaction: &mut Transaction,
+        call: SqlCall<'_>,
+        operation: impl for<'a> FnOnce(&'a mut Database, &'a CallScope<'a>) -> BoxFuture<'a, SqlResult<T>>,
+    ) -> Result<Result<T, SqlError>, CallError> {
         let _ticking = self.engine.ticker.keep_ticking();
         let mut time_limiter = TimeLimiter::new(Duration::from_millis(self.limits.deadline_ms.into()));
         let cpu_clock = time_limiter.start(Some(call.deadline));
@@ -75,7 +99,7 @@ impl SqlSession {
             time_limiter: &time_limiter,
         };
         self.slot.open(transaction.take());
-        let result = cpu_clock.measure(self.database.execute(statement.clone(), &scope)).await;
+        let result = cpu_clock.measure(operation(&mut self.database, &scope)).await;
         if let Some(lent) = self.slot.end() {
             *transaction = lent;
         }

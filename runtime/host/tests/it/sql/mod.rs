@@ -1,5 +1,6 @@
 //! `sql`: each object's SQLite database, on an instance that objects share.
 
+mod cursors;
 mod foreign_keys;
 mod generated;
 mod isolation;
