@@ -31,11 +31,6 @@ export const DIFFERENCES = {
     shardloom: [["a", "€"], ['a"', "C:\\b"]],
     reason: "The parser is that of all handlers. It reads RFC 8187, and the names that browsers send.",
   },
-  "writes during kv.list": {
-    workerd: ["a"],
-    shardloom: ["a", "b"],
-    reason: "The node has no cursors, so a list is read before its first entry is returned.",
-  },
   "foreign_keys after a write": {
     workerd: [{ foreign_keys: 1 }],
     shardloom: [{ foreign_keys: 0 }],

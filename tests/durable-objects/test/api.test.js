@@ -24,6 +24,8 @@ describe("cloudflare:workers", () => {
 
   it("has Cloudflare's streams, hashes and RPC classes", () => comparison.check((endpoint) => endpoint.json("/web")));
 
+  it("reads rows on demand", () => comparison.check((endpoint) => endpoint.json("/cursors")));
+
   it("sends the length of a FixedLengthStream", () => comparison.check(async (endpoint) => {
     const { headers, text } = await endpoint.request("/fixed/4", { body: "four" });
     return { length: headers["content-length"], text };

@@ -30,3 +30,19 @@ declare module "shardloom:shard/sql@0.1.0" {
   export function execute(statement: string, values: SqlValue[], names: string[]): ResultSet;
   export function inTransaction(): boolean;
 }
+
+/** Reads a result in batches, as documented in `wit/sql-cursors.wit`. */
+declare module "shardloom:shard/sql-cursors@0.1.0" {
+  import type { SqlValue } from "shardloom:shard/sql@0.1.0";
+
+  export interface Batch {
+    columns: string[];
+    rows: SqlValue[][];
+    changes: bigint;
+    cursor: bigint | null;
+  }
+
+  export function open(statement: string, values: SqlValue[], rows: number): Batch;
+  export function read(cursor: bigint, rows: number): Batch;
+  export function close(cursor: bigint): void;
+}

@@ -234,6 +234,9 @@ export const CASES = {
   ),
 };
 
+const keepCursor = inObject(({ storage }, _, object) => void (object.cursor = storage.sql.exec("SELECT value FROM json_each(?)", JSON.stringify(Array(100).fill(0)))));
+const readKeptCursor = inObject(async (_ctx, _env, { cursor }) => [await outcomeOf(() => cursor.toArray()), await outcomeOf(() => cursor.toArray())][1]);
+
 const messageOf = (error) => error.message;
 
 /** The error of each case must contain its label. These do not run on workerd. */
@@ -243,6 +246,10 @@ export const UNSUPPORTED = {
     const write = sleep(1).then(() => storage.put("timeout", 1));
     await storage.transaction((transaction) => write.then(() => transaction.rollback()));
   }),
+  "the call that opened it ended": async (stub) => {
+    await keepCursor(stub);
+    return readKeptCursor(stub);
+  },
   "ctx.facets": inObject((ctx) => ctx.facets.get("child")),
   getCurrentBookmark: inObject(({ storage }) => storage.getCurrentBookmark()),
   setHibernatableWebSocketEventTimeout: inObject((ctx) => ctx.setHibernatableWebSocketEventTimeout(5)),

@@ -4,6 +4,7 @@ import { WorkerEntrypoint } from "cloudflare:workers";
 
 import { ABORT_CASES } from "./abort.js";
 import { CASES, UNSUPPORTED } from "./cases.js";
+import { CURSOR_CASES } from "./cursors.js";
 import { outcomeOf } from "./probe.js";
 import { WEB_CASES } from "./web-cases.js";
 
@@ -13,7 +14,7 @@ export { Aborter } from "./abort.js";
 export { Legacy, Probe } from "./probe.js";
 export { Room } from "./room.js";
 
-const GROUPS = { cases: CASES, abort: ABORT_CASES, web: WEB_CASES, unsupported: UNSUPPORTED };
+const GROUPS = { cases: CASES, abort: ABORT_CASES, cursors: CURSOR_CASES, web: WEB_CASES, unsupported: UNSUPPORTED };
 
 export default class extends WorkerEntrypoint {
   async fetch(request) {

@@ -61,14 +61,23 @@ export function runKeepingCache(statement, values = []) {
   try {
     return execute(statement, values, NO_NAMES);
   } catch (thrown) {
-    // SQLite may have rolled back a transaction that the program's own SQL had opened.
-    clearCache();
-    const { payload } = Object(thrown);
-    if (payload === undefined) throw thrown;
-    const error = errorOf(payload);
-    noteFailure(error);
-    throw error;
+    throw failureOf(thrown);
   }
+}
+
+/**
+ * Records that the host has failed a statement, and returns the error for the program.
+ *
+ * @param {unknown} thrown
+ */
+export function failureOf(thrown) {
+  // SQLite may have rolled back a transaction that the program's own SQL had opened.
+  clearCache();
+  const { payload } = Object(thrown);
+  if (payload === undefined) return thrown;
+  const error = errorOf(payload);
+  noteFailure(error);
+  return error;
 }
 
 /** @param {SqlValue} value */

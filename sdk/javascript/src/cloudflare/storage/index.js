@@ -10,8 +10,9 @@ import { context } from "../../context.js";
 import { runTransaction } from "../../sql/transaction.js";
 import { unsupported } from "../unsupported.js";
 import { atomically, dropSchema, isInsideTransaction, run, runKeepingCache } from "./database.js";
-import { KeyValueStorage, entriesOf } from "./key-value.js";
+import { KeyValueStorage, entriesIn, entriesOf } from "./key-value.js";
 import { resetPragmas } from "./pragmas.js";
+import { cancelCursors } from "./rows.js";
 import { SqlStorage } from "./sql.js";
 
 /** @import { Session } from "../object/session.js" */
@@ -47,7 +48,7 @@ class Operations {
   /** @param {import("./key-value.js").ListOptions} [options] */
   async list(options) {
     this.#expectUsable?.("list");
-    return new Map(this.#values.list(options));
+    return new Map(entriesIn(options));
   }
 
   /**
@@ -163,6 +164,7 @@ export class DurableObjectStorage extends Operations {
 
   async deleteAll() {
     if (inTransaction()) throw new Error("Cannot call deleteAll() within a transaction");
+    cancelCursors("deleteAll()");
     resetPragmas();
     atomically(dropSchema);
     if (manifest.compatibility.deleteAllDeletesAlarm) this.#session.alarm.change = null;

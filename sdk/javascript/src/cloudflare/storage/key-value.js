@@ -4,6 +4,8 @@ import { encode } from "#engine";
 
 import { deserialize, serialize } from "../serialization.js";
 import { expectStorage, runKeepingCache, toParameter } from "./database.js";
+import { applyPragmas } from "./pragmas.js";
+import { Rows } from "./rows.js";
 import { cacheValue, cachedValues } from "./value-cache.js";
 
 /** @import { SqlValue } from "shardloom:shard/sql@0.1.0" */
@@ -12,10 +14,14 @@ import { cacheValue, cachedValues } from "./value-cache.js";
 
 const CREATE = "CREATE TABLE _cf_KV (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID";
 const UPSERT = "INSERT INTO _cf_KV VALUES (?, ?) ON CONFLICT DO UPDATE SET value = excluded.value";
-/** The number of rows in the first page of a range that exceeds the node's limit on one result. */
-const FIRST_PAGE_ROWS = 4096;
-/** The next page is twice as long if this one has fewer characters. That is an eighth of the default limit. */
-const SMALL_PAGE_LENGTH = 1024 * 1024;
+/** Requests a batch that only its size limits. */
+const ALL_ROWS = 2 ** 32 - 1;
+
+/** Counts the puts and deletes, so that a list notices when the rows that it has read ahead may be outdated. */
+let writeCount = 0;
+
+/** @param {unknown} error */
+const isTableMissing = (error) => error instanceof Error && error.message.startsWith("no such table: _cf_KV");
 
 /**
  * Returns undefined if the table does not exist. The first write creates it, so that a read stores nothing.
@@ -27,56 +33,101 @@ function runIfCreated(statement, values) {
   try {
     return runKeepingCache(statement, values);
   } catch (error) {
-    if (error instanceof Error && error.message.startsWith("no such table: _cf_KV")) return undefined;
+    if (isTableMissing(error)) return undefined;
     throw error;
   }
 }
 
 /** @typedef {[comparison: string, ...parameters: unknown[]]} Condition */
+/** @typedef {{ conditions: Condition[], reverse: boolean, limit: number }} Range */
 
-/** @param {unknown} error */
-const isTooLarge = (error) => error instanceof Error && error.message.endsWith("SQLITE_TOOBIG");
+/** @type {(options: ListOptions) => Range} */
+function rangeOf({ start, startAfter, end, prefix, reverse, limit }) {
+  if (start !== undefined && startAfter !== undefined) throw new TypeError("list() cannot be called with both start and startAfter values.");
+  if (limit !== undefined && !(limit >= 1)) throw new TypeError("List limit must be positive.");
+  /** @type {Condition[]} */
+  const bounds = [];
+  if (start !== undefined) bounds.push(["key >= ?", `${start}`]);
+  if (startAfter !== undefined) bounds.push(["key > ?", `${startAfter}`]);
+  if (end !== undefined) bounds.push(["key < ?", `${end}`]);
+  // UTF-8 has no byte 0xff, so every key with the prefix sorts before this bound.
+  if (prefix !== undefined) bounds.push(["key >= ?", `${prefix}`], ["key < CAST(? AS TEXT)", Uint8Array.of(...encode(`${prefix}`), 0xff)]);
+  return { conditions: bounds, reverse: Boolean(reverse), limit: Math.trunc(limit ?? Infinity) };
+}
 
 /** @type {(row: SqlValue[]) => [string, unknown]} */
-const entryOf = ([key, value]) => [String(key?.val), deserialize(String(value?.val))];
+const entryOf = (row) => [String(row[0]?.val), deserialize(String(row[1]?.val))];
 
-/** @type {(conditions: Condition[], reverse: boolean, limit: number) => SqlValue[][]} */
-function selectRows(conditions, reverse, limit) {
+/** @type {(range: Range, firstBatchRows?: number) => Rows | undefined} */
+function selectRows({ conditions, reverse, limit }, firstBatchRows) {
   const where = conditions.map(([comparison]) => comparison).join(" AND ") || "true";
   const parameters = [...conditions.flatMap((condition) => condition.slice(1)), limit === Infinity ? -1 : limit];
   const statement = `SELECT key, value FROM _cf_KV WHERE ${where} ORDER BY key ${reverse ? "DESC" : "ASC"} LIMIT CAST(? AS INTEGER)`;
-  return runIfCreated(statement, parameters.map(toParameter))?.rows ?? [];
-}
-
-/**
- * Reads the entries with one statement if they fit in a result, and otherwise in pages.
- *
- * @param {Condition[]} conditions
- */
-function select(conditions, reverse = false, limit = Infinity) {
-  /** @type {[string, unknown][]} */
-  let entries = [];
-  let remaining = conditions;
-  for (let pageRows = limit; ; ) {
-    let rows;
-    try {
-      rows = selectRows(remaining, reverse, pageRows);
-    } catch (error) {
-      if (!isTooLarge(error) || pageRows === 1) throw error;
-      pageRows = Math.min(Math.ceil(pageRows / 2), FIRST_PAGE_ROWS);
-      continue;
-    }
-    entries = entries.concat(rows.map(entryOf));
-    if (rows.length < pageRows || entries.length === limit) return entries;
-    // SQLite seeks to the first of several bounds on the same side.
-    remaining = [[reverse ? "key < ?" : "key > ?", entries.at(-1)?.[0]], ...conditions];
-    const length = rows.reduce((sum, [key, value]) => sum + String(key?.val).length + String(value?.val).length, 0);
-    pageRows = Math.min(length < SMALL_PAGE_LENGTH ? 2 * pageRows : pageRows, limit - entries.length);
+  // SQLite ignores some pragmas while a cursor is open.
+  applyPragmas();
+  try {
+    return new Rows(statement, parameters.map(toParameter), firstBatchRows);
+  } catch (error) {
+    if (isTableMissing(error)) return undefined;
+    throw error;
   }
 }
 
+/** The entries of a range. As on workerd, each one after the first reflects the writes so far. */
+class Entries {
+  #range;
+  #remaining;
+  #rows;
+  #writeCount = writeCount;
+  /** @type {string | undefined} */
+  #lastKey;
+
+  /** @param {Range} range */
+  constructor(range) {
+    this.#range = range;
+    this.#remaining = range.limit;
+    this.#rows = selectRows(range);
+  }
+
+  /** @returns {IteratorResult<[string, unknown], undefined>} */
+  next() {
+    if (this.#writeCount !== writeCount) this.#reopen();
+    const row = this.#rows?.take();
+    if (row === undefined) return { done: true, value: (this.#rows = undefined) };
+    this.#remaining--;
+    const value = entryOf(row);
+    this.#lastKey = value[0];
+    return { done: false, value };
+  }
+
+  #reopen() {
+    if (this.#rows === undefined || this.#lastKey === undefined) return;
+    const { conditions, reverse } = this.#range;
+    // SQLite seeks to the first of several bounds on the same side. The batch is short, because another write will probably follow.
+    const rows = selectRows({ conditions: [[reverse ? "key < ?" : "key > ?", this.#lastKey], ...conditions], reverse, limit: this.#remaining }, 2);
+    this.#rows.close();
+    this.#rows = rows;
+    this.#writeCount = writeCount;
+  }
+
+  [Symbol.iterator]() {
+    return this;
+  }
+
+  static {
+    // This adds the iterator helpers, such as `toArray`.
+    Object.setPrototypeOf(this.prototype, Reflect.get(globalThis, "Iterator").prototype);
+  }
+}
+
+/** @param {Range} range */
+const selectAll = (range) => selectRows(range, ALL_ROWS)?.takeAll(entryOf) ?? [];
+
 /** @param {string[]} keys */
-export const entriesOf = (keys) => select([[`key IN (${keys.map(() => "?")})`, ...keys.map(String)]]);
+export const entriesOf = (keys) => selectAll({ conditions: [[`key IN (${keys.map(() => "?")})`, ...keys.map(String)]], reverse: false, limit: Infinity });
+
+/** @param {ListOptions} options */
+export const entriesIn = (options = {}) => selectAll(rangeOf(options));
 
 /**
  * Returns a key as the table stores it, so that two spellings of one row share their cache entry.
@@ -126,6 +177,7 @@ export class KeyValueStorage {
     /** @type {SqlValue[]} */
     const row = [{ tag: "text", val: name }, { tag: "text", val: text }];
     this.#onWrite();
+    writeCount++;
     if (runIfCreated(UPSERT, row) === undefined) {
       runKeepingCache(CREATE);
       runKeepingCache(UPSERT, row);
@@ -138,24 +190,17 @@ export class KeyValueStorage {
     const name = storedKey(key);
     const existed = runIfCreated("DELETE FROM _cf_KV WHERE key = ?", [{ tag: "text", val: name }])?.changes === 1n;
     cacheValue(name, null);
-    if (existed) this.#onWrite();
-    return existed;
+    if (!existed) return false;
+    writeCount++;
+    this.#onWrite();
+    return true;
   }
 
   /**
    * @param {ListOptions} options
    * @returns {IterableIterator<[string, unknown]>}
    */
-  list({ start, startAfter, end, prefix, reverse, limit } = {}) {
-    if (start !== undefined && startAfter !== undefined) throw new TypeError("list() cannot be called with both start and startAfter values.");
-    if (limit !== undefined && !(limit >= 1)) throw new TypeError("List limit must be positive.");
-    /** @type {Condition[]} */
-    const bounds = [];
-    if (start !== undefined) bounds.push(["key >= ?", `${start}`]);
-    if (startAfter !== undefined) bounds.push(["key > ?", `${startAfter}`]);
-    if (end !== undefined) bounds.push(["key < ?", `${end}`]);
-    // UTF-8 has no byte 0xff, so every key with the prefix sorts before this bound.
-    if (prefix !== undefined) bounds.push(["key >= ?", `${prefix}`], ["key < CAST(? AS TEXT)", Uint8Array.of(...encode(`${prefix}`), 0xff)]);
-    return select(bounds, Boolean(reverse), Math.trunc(limit ?? Infinity)).values();
+  list(options = {}) {
+    return new Entries(rangeOf(options));
   }
 }

@@ -1,12 +1,21 @@
 // `ctx.storage.sql`.
 
-import { fromColumn, run } from "./database.js";
+import { fromColumn, run, toParameter } from "./database.js";
 import { applyPragmas, changedPragmas, recordPragmas } from "./pragmas.js";
+import { Rows } from "./rows.js";
 import { lastStatementStart, usesKeyValueTable } from "./sql-text.js";
+import { clearCache } from "./value-cache.js";
 
-/** @import { ResultSet, SqlValue } from "shardloom:shard/sql@0.1.0" */
+/** @import { SqlValue } from "shardloom:shard/sql@0.1.0" */
 
 const TRANSACTION_CONTROL = /^\s*(begin|commit|end|rollback|savepoint|release)\b/i;
+
+/** @type {(script: string, parameters: unknown[]) => Rows} */
+function open(script, parameters) {
+  const values = parameters.map(toParameter);
+  clearCache();
+  return new Rows(script.toWellFormed(), values);
+}
 
 /**
  * Runs a script whose last statement has the parameters. The host binds them only to a single statement.
@@ -15,13 +24,13 @@ const TRANSACTION_CONTROL = /^\s*(begin|commit|end|rollback|savepoint|release)\b
  * @param {unknown[]} parameters
  */
 function runScript(script, parameters) {
-  if (parameters.length === 0 || !script.includes(";") || !/;\s*\S/.test(script)) return run(script, parameters);
+  if (parameters.length === 0 || !script.includes(";") || !/;\s*\S/.test(script)) return open(script, parameters);
   const lastStart = lastStatementStart(script);
-  if (lastStart > 0) run(script.slice(0, lastStart));
-  return run(script.slice(lastStart), parameters);
+  if (lastStart > 0) open(script.slice(0, lastStart), []).takeAll(() => {});
+  return open(script.slice(lastStart), parameters);
 }
 
-/** @type {(script: string, parameters: unknown[]) => ResultSet} */
+/** @type {(script: string, parameters: unknown[]) => Rows} */
 function runProgramScript(script, parameters) {
   const lowerCase = script.toLowerCase();
   if (lowerCase.includes("_cf_kv") && usesKeyValueTable(script)) throw new Error("not authorized: SQLITE_AUTH");
@@ -34,29 +43,12 @@ function runProgramScript(script, parameters) {
   }
 }
 
-/** The position in a result, which a cursor shares with its raw cursors. */
-class Rows {
-  position = 0;
-
-  /** @param {ResultSet} result */
-  constructor(result) {
-    this.result = result;
-  }
-
-  take() {
-    const { rows } = this.result;
-    return this.position < rows.length ? rows[this.position++] : undefined;
-  }
-
-  takeObject() {
-    const values = this.take();
-    if (values === undefined) return undefined;
-    const { columns } = this.result;
-    /** @type {Record<string, unknown>} */
-    const row = {};
-    for (let index = 0; index < columns.length; index++) row[/** @type {string} */ (columns[index])] = fromColumn(/** @type {SqlValue} */ (values[index]));
-    return row;
-  }
+/** @type {(columns: string[], values: SqlValue[]) => Record<string, unknown>} */
+function objectOf(columns, values) {
+  /** @type {Record<string, unknown>} */
+  const row = {};
+  for (let index = 0; index < columns.length; index++) row[/** @type {string} */ (columns[index])] = fromColumn(/** @type {SqlValue} */ (values[index]));
+  return row;
 }
 
 class RawCursor {
@@ -82,22 +74,22 @@ class RawCursor {
 class Cursor {
   #rows;
 
-  /** @param {ResultSet} result */
-  constructor(result) {
-    this.#rows = new Rows(result);
+  /** @param {Rows} rows The cursor shares them with its raw cursors. */
+  constructor(rows) {
+    this.#rows = rows;
   }
 
   get columnNames() {
-    return this.#rows.result.columns;
+    return this.#rows.columns;
   }
 
-  /** The host does not count scanned rows, so this is the size of the result. */
+  /** The host does not count scanned rows, so this counts the rows that it has returned. */
   get rowsRead() {
-    return this.#rows.result.rows.length;
+    return this.#rows.count;
   }
 
   get rowsWritten() {
-    return Number(this.#rows.result.changes);
+    return Number(this.#rows.changes);
   }
 
   raw() {
@@ -105,20 +97,21 @@ class Cursor {
   }
 
   next() {
-    const value = this.#rows.takeObject();
-    return value === undefined ? { done: true } : { done: false, value };
+    const rows = this.#rows;
+    const values = rows.take();
+    return values === undefined ? { done: true } : { done: false, value: objectOf(rows.columns, values) };
   }
 
   toArray() {
-    const objects = [];
-    for (let row; (row = this.#rows.takeObject()) !== undefined; ) objects.push(row);
-    return objects;
+    const { columns } = this.#rows;
+    return this.#rows.takeAll((values) => objectOf(columns, values));
   }
 
   one() {
-    const rows = this.toArray();
-    if (rows.length !== 1) throw new Error(`Expected exactly one result from SQL query, but got ${rows.length === 0 ? "no" : "multiple"} results.`);
-    return rows[0];
+    const row = this.#rows.take();
+    if (row !== undefined && this.#rows.take() === undefined) return objectOf(this.#rows.columns, row);
+    this.#rows.close();
+    throw new Error(`Expected exactly one result from SQL query, but got ${row === undefined ? "no" : "multiple"} results.`);
   }
 
   [Symbol.iterator]() {
@@ -142,9 +135,9 @@ export class SqlStorage {
     if (TRANSACTION_CONTROL.test(statement)) {
       throw new Error("To execute a transaction, please use the state.storage.transaction() or state.storage.transactionSync() APIs instead of the SQL BEGIN TRANSACTION or SAVEPOINT statements.");
     }
-    const result = runProgramScript(`${statement}`, parameters);
-    if (result.columns.length === 0 || result.changes > 0n) this.#onWrite();
-    return new Cursor(result);
+    const rows = runProgramScript(`${statement}`, parameters);
+    if (rows.columns.length === 0 || rows.changes > 0n) this.#onWrite();
+    return new Cursor(rows);
   }
 
   get databaseSize() {
