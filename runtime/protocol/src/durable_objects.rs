@@ -10,17 +10,25 @@ pub const ID_DIGITS: usize = 64;
 /// The number of digits before an ID's checksum. The format is defined in the SDK's `cloudflare/id.js`.
 const UNIQUE_DIGITS: usize = 56;
 /// The configuration value in which the build of a Wrangler project lists its classes, including deleted
-/// ones.
+/// ones. It is empty in a project that has only cron triggers.
 const CLASSES_SETTING: &str = "SHARDLOOM_CLASSES";
+/// The configuration value in which that build lists the cron expressions, if there are any.
+const CRONS_SETTING: &str = "SHARDLOOM_CRONS";
+/// The key that schedules cron triggers. It is defined in the SDK's `cloudflare/cron/names.js`.
+pub const CRON_KEY: &str = "cron-triggers";
 
 impl WorkloadSpec {
     /// Returns the names of the Durable Object classes.
     pub fn object_classes(&self) -> impl Iterator<Item = &str> {
-        self.config.get(CLASSES_SETTING).into_iter().flat_map(|list| list.split(','))
+        self.config.get(CLASSES_SETTING).into_iter().flat_map(|list| list.split_terminator(','))
     }
 
     pub fn has_durable_objects(&self) -> bool {
-        self.object_classes().next().is_some()
+        self.config.contains_key(CLASSES_SETTING)
+    }
+
+    pub fn has_crons(&self) -> bool {
+        self.config.contains_key(CRONS_SETTING)
     }
 }
 

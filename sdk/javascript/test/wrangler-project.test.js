@@ -157,7 +157,9 @@ test("mistakes and unsupported fields fail by name", () => {
     [/main is .*index.js, which is not a file/, { main: "index.js" }],
     [/name must start with a letter/, { name: "My_App" }],
     [/durable_object is not supported/, { durable_object: CONFIG.durable_objects }],
-    [/kv_namespaces \(CACHE\) is not supported.*\n.*triggers is not/, { kv_namespaces: [{ binding: "CACHE" }], triggers: { crons: ["* * * * *"] } }],
+    [/kv_namespaces \(CACHE\) is not supported.*\n.*tail_consumers is not/, { kv_namespaces: [{ binding: "CACHE" }], tail_consumers: [{ service: "logs" }] }],
+    [/triggers.crons has the invalid expression "0 0 \* \* 0": the weekday must be from 1 to 7 \(SUN to SAT\)/, { triggers: { crons: ["0 0 * * 0"] } }],
+    [/triggers.cron is not supported/, { triggers: { cron: ["* * * * *"] } }],
     [/not supported: python_workers/, { compatibility_flags: ["nodejs_compat", "python_workers"] }],
     [/migrations must be an array/, { migrations: CONFIG.migrations[0] }],
     [/migrations\[0\].renamed_classes is not supported/, { migrations: [{ renamed_classes: [{ from: "Hall", to: "Room" }] }] }],
@@ -370,6 +372,19 @@ test("a missing class, module or export fails the build", () => {
   const { stderr } = new Project(withClass("Hall"), { "src/worker.js": `${WORKER} import { withEnv } from "cloudflare:workers"; withEnv();` }).buildObjects();
   assert.match(stderr, /for import "Hall"/);
   assert.match(stderr, /for import "withEnv"/);
+});
+
+test("crons need the objects' workload, and an environment inherits them", () => {
+  const env = { staging: {}, quiet: { triggers: { crons: [] } } };
+  const project = new Project({ durable_objects: undefined, migrations: undefined, triggers: { crons: ["0 3 * * *", "0 3 * * *"] }, env });
+  const summary = ({ crons, gateway }) => [crons, gateway.workloads];
+  assert.deepEqual(summary(project.select("staging").worker()), [["0 3 * * *"], ["objects"]]);
+  assert.deepEqual(summary(project.select("quiet").worker()), [undefined, []]);
+  assert.doesNotMatch(Object.values(project.generate().files).join(), /cron/i);
+});
+
+test("crons without a scheduled handler fail the build", () => {
+  assert.match(new Project({ triggers: { crons: ["* * * * *"] } }).buildObjects().stderr, /has triggers.crons, but .* no scheduled handler/);
 });
 
 test("a project builds with aliases, definitions, JSX, text and data", () => {

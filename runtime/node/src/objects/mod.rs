@@ -7,10 +7,12 @@
 //! - [`sql`] runs an operator's statements on an object's database.
 //! - [`workflows`] decodes the rows of workflow runs for the CLI and the dashboard.
 //! - [`staged_restore`] restores a large object.
+//! - [`crons`] starts a Wrangler project's cron triggers.
 //! - [`deadlock`] finds Durable Objects that await each other.
 //! - [`erasure_notices`] makes the other nodes drop their records of an erased object.
 
 pub(crate) mod bytes_as_text;
+pub mod crons;
 pub mod deadlock;
 pub mod erasure_notices;
 pub mod flush;

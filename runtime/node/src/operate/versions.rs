@@ -15,6 +15,7 @@ use super::deploy::inheritance::kept_rules_note;
 use super::deploy::{activation, commit};
 use super::guard::{Consent, GuardedChange};
 use crate::access::AuthorizedAction;
+use crate::objects::crons;
 use crate::operate::deploy::removed_methods;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -135,13 +136,19 @@ async fn commit_change(
         }
         None => server.cluster.write_and_await_all_nodes(authorization, command).await?,
     };
+    let active = target.unwrap_or(&workload.spec);
+    let mut notes = removed_methods::warnings(server, workload, active).await;
+    // After an error, a user would repeat the rollback, and so go back one version too far.
+    if let Err(problem) = crons::start(server, name, active).await {
+        notes.push(format!("warning: {}", problem.detail));
+    }
     match receipt.outcome {
         ControlOutcome::Deployed { version } => Ok(VersionChangeOutcome {
             version,
             before: workload.version,
             canary: workload.canary.as_ref().map(|canary| canary.workload.version),
             differences,
-            notes: removed_methods::warnings(server, workload, target.unwrap_or(&workload.spec)).await,
+            notes,
             since: receipt.index,
         }),
         other => Err(Problem::new(

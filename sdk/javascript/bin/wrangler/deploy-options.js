@@ -24,8 +24,9 @@ const pick = (values, keys) => Object.fromEntries(Object.entries(values).filter(
  * @param {Table} deploy
  * @param {string} name
  * @param {string[]} classes Includes the deleted ones. The CLI compares them with those of the deployed version.
+ * @param {string[] | undefined} crons The node starts the scheduler of a version that lists any.
  */
-export function deployOptionsOf(config, deploy, name, classes) {
+export function deployOptionsOf(config, deploy, name, classes, crons) {
   const { values } = deploy.only([...GATEWAY_FIELDS, ...OBJECT_FIELDS, ...SHARED_FIELDS]);
   const vars = Object.entries(config.table("vars").values);
   const settings = Object.fromEntries(vars.map(([key, value]) => [key, typeof value === "string" ? value : JSON.stringify(value)]));
@@ -52,7 +53,7 @@ export function deployOptionsOf(config, deploy, name, classes) {
       host_only: ["alarm", "$wake"],
       ...pick(values, OBJECT_FIELDS),
       ...shared,
-      config: { ...shared.config, SHARDLOOM_CLASSES: [...classes].sort().join() },
+      config: { ...shared.config, SHARDLOOM_CLASSES: [...classes].sort().join(), ...(crons && { SHARDLOOM_CRONS: crons.join("; ") }) },
       limits,
     },
   };

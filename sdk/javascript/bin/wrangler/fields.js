@@ -3,7 +3,7 @@
 /** @import { Table } from "./config-file.js" */
 
 const TRANSLATED = `$schema name main compatibility_date compatibility_flags durable_objects migrations exports vars assets alias define
-  rules limits build no_bundle jsx_factory jsx_fragment`.split(/\s+/);
+  rules limits build no_bundle jsx_factory jsx_fragment triggers`.split(/\s+/);
 
 /** These configure Cloudflare's service or tools, and do not change the program's results. */
 const WITHOUT_EFFECT = `account_id compliance_region dependencies_instrumentation dev keep_names keep_vars logpush minify observability

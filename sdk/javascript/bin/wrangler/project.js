@@ -17,6 +17,7 @@ import { deployOptionsOf } from "./deploy-options.js";
 import { localSecretsOf } from "./dotenv.js";
 import { effectiveConfig } from "./effective-config.js";
 import { checkFields } from "./fields.js";
+import { cronsOf } from "./triggers.js";
 
 /** @import { Table } from "./config-file.js" */
 
@@ -121,7 +122,8 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
   const main = mainOf(config, base);
   const { classes, deleted, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
   const assets = assetsOf(config, overrides.table("gateway"), { root, base });
-  const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted]);
+  const crons = cronsOf(config);
+  const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted], crons);
   const settings = { ...options.gateway.config, ...flagConfig };
   for (const [key, type] of Object.entries(options.varTypes)) parseVariable(key, type, settings[key] ?? "");
   const names = [settings, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
@@ -133,6 +135,7 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
     workload,
     classes,
     namespaces,
+    crons,
     varTypes: options.varTypes,
     assetsBinding: assets?.binding,
     allowsMissing,
@@ -146,9 +149,10 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
   const objects = join(output, "objects");
   const assetsToCopy = assets?.hasIgnored ? assets : undefined;
   const served = assetsToCopy ? ASSETS_COPY : assets && relativePath(output, assets.directory);
-  const gateway = { assets: served, fallback: assets?.fallback, routing: assets?.routing, workloads: classes.length > 0 ? ["objects"] : [] };
+  const gateway = { assets: served, fallback: assets?.fallback, routing: assets?.routing, workloads: classes.length > 0 || crons ? ["objects"] : [] };
   // Both workloads bundle `fetch` even if only one uses it, because a node rejects an HTTP grant without that import.
   const fetchLines = overrides.table("deploy").strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : [];
+  const objectsHandler = `serveObjects({ ${classes.join(", ")} })`;
   const files = {
     [MANIFEST_FILE]: manifestFile(output),
     "shardloom.toml": projectFile({ name, deploy: options.gateway, gateway }),
@@ -163,9 +167,10 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
     "objects/shardloom.toml": projectFile({ name: workload, deploy: options.objects }),
     "objects/handler.js": handlerFile([
       'import { serveObjects } from "shardloom-cloudflare/object/index.js";',
+      ...(crons ? ['import { withCrons } from "shardloom-cloudflare/cron/index.js";'] : []),
       ...fetchLines,
-      `import { ${classes.join(", ")} } from ${JSON.stringify(relativePath(objects, main))};`,
-      `export const handler = serveObjects({ ${classes.join(", ")} });`,
+      `import ${crons ? "worker, " : ""}{ ${classes.join(", ")} } from ${JSON.stringify(relativePath(objects, main))};`,
+      `export const handler = ${crons ? `withCrons(${objectsHandler}, worker)` : objectsHandler};`,
     ]),
   };
   const secrets = isDev ? localSecretsOf(root, environment) : {};

@@ -30,8 +30,8 @@ function read(name) {
   return (bindings[name] = parseVariable(name, type, text));
 }
 
-/** Omits the value that the build adds for the CLI. */
-const settingNames = () => settings().map(([name]) => name).filter((name) => name !== "SHARDLOOM_CLASSES");
+/** Omits the values that the build adds for the CLI and the node. */
+const settingNames = () => settings().map(([name]) => name).filter((name) => name !== "SHARDLOOM_CLASSES" && name !== "SHARDLOOM_CRONS");
 
 /** The bindings, followed by the configuration values and secrets. Those are read on demand, because the build has none. */
 export const env = new Proxy(bindings, {

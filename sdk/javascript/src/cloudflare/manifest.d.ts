@@ -8,6 +8,8 @@ declare module "shardloom-cloudflare/manifest" {
     classes: string[];
     /** The class of each Durable Object binding. */
     namespaces: Record<string, string>;
+    /** The expressions in `triggers.crons`, if there are any. */
+    crons: string[] | undefined;
     /** The type of each variable that is not a string. Its configuration value holds JSON. */
     varTypes: Record<string, string>;
     assetsBinding: string | undefined;

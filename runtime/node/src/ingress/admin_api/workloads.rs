@@ -18,7 +18,7 @@ use shardloom_protocol::workload::WorkloadSpec;
 use super::status::format_node_ids;
 use crate::access::AuthorizedAction;
 use crate::ingress::admin_request::{AdminRequest, redact_values};
-use crate::objects::{inspect, sizes};
+use crate::objects::{crons, inspect, sizes};
 use crate::operate::deploy;
 use crate::operate::guard::{self, Consent, GuardedChange};
 use crate::operate::state::usage::{StateUsage, collect_usage};
@@ -146,6 +146,9 @@ pub async fn deploy(
     let (name, manifest) = (request.parameter, request.body);
     let consent = Consent { expect: None, force: request.query.force };
     let outcome = deploy::deploy(&server, &request.authorization, &name, &manifest, consent).await?;
+    if manifest.canary.is_none() {
+        crons::start(&server, &name, &manifest.spec).await?;
+    }
     Ok(Deploy {
         name,
         version: outcome.version,

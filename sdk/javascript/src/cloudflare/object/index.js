@@ -7,6 +7,8 @@ import { Invocation } from "../../class/invocation.js";
 import { fail } from "../../fail.js";
 import { Failed, Invalid } from "../../failure.js";
 import { report } from "../../mistake.js";
+import * as timers from "../../timers.js";
+import { CRON_TIMER } from "../cron/names.js";
 import { isId, keyOfName } from "../id.js";
 import { ALARM } from "../storage/alarm.js";
 import { decodeMessage, encodeMessage } from "../wire.js";
@@ -118,7 +120,10 @@ export function serveObjects(exported) {
       isStubCall = message !== undefined;
       session = resident ??= new Session(parseKey(classes, request.key).Class, request.key, hook === "connect" ? socketIdOf(invocation) : undefined, onAbort);
     } catch (error) {
-      fail(error);
+      if (invocation.from !== `timer ${CRON_TIMER}`) fail(error);
+      // An earlier version had cron triggers.
+      timers.cancel(CRON_TIMER);
+      return { headers: NO_HEADERS, body: NO_BYTES };
     }
     try {
       const body = (await session.run(() => runEvent(session, invocation, message))) ?? NO_BYTES;

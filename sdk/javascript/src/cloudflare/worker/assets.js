@@ -21,7 +21,7 @@ export function setFileSource(source) {
 export const assets = {
   /** @type {(input: unknown, init?: unknown) => Promise<Response>} */
   async fetch(input, init) {
-    if (fileSource === undefined) throw unsupported("the assets binding in a Durable Object", "import the file, or read it in the Worker");
+    if (fileSource === undefined) throw unsupported("the assets binding in a Durable Object or a cron trigger", "import the file, or read it in the Worker's fetch handler");
     return fileSource.fetch(input, init);
   },
 };

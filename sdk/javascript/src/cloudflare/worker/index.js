@@ -44,7 +44,10 @@ function forward(request, response) {
 /** @param {any} worker An object with a `fetch` method, or a subclass of `WorkerEntrypoint`. */
 export function serveWorker(worker) {
   const isClass = typeof worker === "function" && typeof worker.prototype?.fetch === "function";
-  if (!isClass && typeof worker?.fetch !== "function") throw new TypeError("the Worker's default export has no fetch handler, and Shardloom supports no other");
+  if (!isClass && typeof worker?.fetch !== "function") {
+    if (manifest.crons === undefined) throw new TypeError("the Worker's default export has no fetch handler, and the Wrangler file has no triggers.crons");
+    return serveWorker({ fetch: () => Promise.reject(new Error("Handler does not export a fetch() function.")) });
+  }
 
   /** @type {(head: IncomingHead, content: Content, waitUntil: (task: unknown) => void) => Promise<Response>} */
   async function respond(head, content, waitUntil) {
