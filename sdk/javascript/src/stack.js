@@ -24,6 +24,13 @@ Error.prepareStackTrace = (error, calls) => {
   return stack;
 };
 
+// The engine's setter accepts only strings, and makes the property enumerable.
+Object.defineProperty(Error.prototype, "stack", {
+  set(value) {
+    Object.defineProperty(this, "stack", { value, configurable: true, writable: true });
+  },
+});
+
 /** A getter of a subclass can throw, because its constructor has not run yet. */
 function headingOf(error) {
   try {

@@ -273,6 +273,43 @@ test("the output of the Vite plugin replaces the Wrangler file", () => {
   assert.throws(() => project.generate(), /was built for the top-level environment, but staging is selected/);
 });
 
+test("the build output of a cloudflare.config.ts gives the same project as a Wrangler file", () => {
+  const directory = ".cloudflare/output/v1/workers/default";
+  const env = {
+    ROOMS: { type: "durable-object", worker: "chat", exportName: "Room" },
+    TITLE: { type: "text", value: "Café" },
+    SIZES: { type: "json", value: [1] },
+    FILES: { type: "assets" },
+    KEY: { type: "secret" },
+  };
+  const worker = {
+    name: "chat",
+    compatibilityDate: CONFIG.compatibility_date,
+    assets: { notFoundHandling: "single-page-application" },
+    limits: { cpuMs: 50 },
+    domains: ["chat.example.com"],
+    triggers: [{ type: "scheduled", schedule: "0 3 * * *" }],
+    exports: { Room: { type: "durable-object", storage: "sqlite" } },
+    manifest: { type: "partial", mainModule: "index.js", modules: {} },
+    env,
+  };
+  const output = (fields) => ({ [`${directory}/worker.config.json`]: JSON.stringify({ ...worker, ...fields }), [`${directory}/bundle/index.js`]: WORKER, [`${directory}/assets/index.html`]: "" });
+  const assets = { directory: `${directory}/assets`, binding: "FILES", not_found_handling: "single-page-application" };
+  const fields = { main: `${directory}/bundle/index.js`, no_bundle: true, assets, limits: { cpu_ms: 50 }, triggers: { crons: ["0 3 * * *"] } };
+  const project = new Project({ name: "outdated" }, { ...output(), "cloudflare.config.ts": "" });
+  assert.deepEqual(project.generate().files, new Project(fields, output()).generate().files);
+  assert.match(project.generate().notes.join(), /routes has no effect.*secrets has no effect/);
+  project.write({}, output({ env: { CACHE: { type: "kv" } } }));
+  assert.throws(() => project.generate(), /env.CACHE.type "kv" is not supported/);
+  assert.throws(() => project.select("staging").generate(), /built for production, but staging is selected/);
+});
+
+test("a deploy without a build keeps the build of another environment", () => {
+  const project = new Project({ env: { staging: withClass("Room") } });
+  project.translate();
+  assert.match(project.select("staging").translate("--no-build").stderr, /last build was for the top-level environment, but staging is selected/);
+});
+
 test("a Vite project must be built", () => {
   const { "vite.config.ts": viteConfig, ".wrangler/deploy/config.json": redirect } = viteOutput();
   const unbuilt = { "vite.config.ts": viteConfig };
@@ -286,7 +323,9 @@ test("a Vite project must be built", () => {
 test("prebuilt code builds with its chunks, optional modules and polyfills", () => {
   const source = `import { EmailMessage } from "cloudflare:email"; import text from "./assets/a.txt"; import { one } from "./assets/chunk.js";
     const { getBuiltinModule: get } = globalThis["process"];
-    if ([text, one, typeof EmailMessage, typeof get("node:process").nextTick].join() !== "a,1,function,function") throw new Error("wrong value");`;
+    if ([text, one, typeof EmailMessage, typeof get(
+      "node:process",
+    ).nextTick, Cloudflare.compatibilityFlags.strip_authorization_on_cross_origin_redirect].join() !== "a,1,function,function,true") throw new Error("wrong value");`;
   const chunks = { "dist/chat/assets/a.txt": "a", "dist/chat/assets/chunk.js": 'export const one = process.getBuiltinModule("node:path").sep.length;' };
   const { status, stderr } = new Project({}, { ...viteOutput(), "dist/chat/index.js": WORKER + source, ...chunks }).buildObjects();
   assert.equal(status, 0, stderr);

@@ -1,6 +1,8 @@
 // The documented API, without a library.
 
 import assert from "node:assert/strict";
+import { once } from "node:events";
+import { get } from "node:http";
 import { describe, it } from "node:test";
 import { brotliCompressSync, brotliDecompressSync, gunzipSync, gzipSync } from "node:zlib";
 
@@ -58,6 +60,16 @@ describe("cloudflare:workers", () => {
       assert.equal(history.filter((event) => event === "cancelled").length, cancelled);
     }
   });
+
+  it("streams the Worker's own events", () => comparison.check(async (endpoint) => {
+    const [response] = await once(get(`http://${endpoint.address}/own-events`, { headers: { host: endpoint.host } }), "response");
+    const events = [];
+    for await (const chunk of response) {
+      events.push(`${chunk}`);
+      await endpoint.request("/seen");
+    }
+    return { events };
+  }));
 
   it("answers an uncaught error with 500", () => comparison.check(async (endpoint) => ({ status: (await endpoint.request("/throw")).status })));
 

@@ -111,9 +111,8 @@ describe("a Wrangler project", () => {
     assert.deepEqual(await endpoint.json("/variables"), Array(2).fill([false, 9, 0.5]));
   });
 
-  it("rolls back a call whose response never ends, and logs why", async () => {
-    assert.match(await endpoint.json("/stream?b"), /guest-trap/);
-    assert.equal((await endpoint.json("/read?b")).object.count, undefined);
-    await until("the warning", async () => /does not support streaming responses/.test(await cluster.command("logs", "site-objects")));
+  it("fails a response that never ends by name, and keeps the writes as for any other error", async () => {
+    assert.match(await endpoint.json("/stream?b"), /does not support streaming responses from an object/);
+    assert.equal((await endpoint.json("/read?b")).object.count, -1);
   });
 });

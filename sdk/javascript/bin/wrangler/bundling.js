@@ -27,7 +27,7 @@ const OPTIONAL_MODULES = ["cloudflare:email", "cloudflare:sockets", "cloudflare:
 /** The namespace of the modules that each provide one result of `process.getBuiltinModule`. */
 const BUILTIN = "shardloom-builtin";
 /** A module's name as the argument of any call, because a minifier renames `getBuiltinModule`. */
-const BUILTIN_ARGUMENT = /(?<=(?<!\bimport|\brequire)\(["'`])node:[\w/]+(?=["'`]\))/g;
+const BUILTIN_ARGUMENT = /(?<=(?<!\bimport|\brequire)\(\s*["'`])node:[\w/]+(?=["'`],?\s*\))/g;
 
 /** @type {(directory: string) => Manifest | undefined} */
 export function readManifest(directory) {

@@ -117,6 +117,9 @@ export function readConfigFile(path, label = basename(path)) {
 }
 
 /** @param {string} directory */
+export const hasWranglerFile = (directory) => WRANGLER_FILES.some((name) => existsSync(join(directory, name)));
+
+/** @param {string} directory */
 export function readWranglerFile(directory) {
   const [file, other] = WRANGLER_FILES.filter((name) => existsSync(join(directory, name)));
   if (file === undefined) throw new Error(`${directory} has none of ${WRANGLER_FILES.join(", ")}`);

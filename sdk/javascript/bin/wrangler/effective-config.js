@@ -1,5 +1,6 @@
 // Determines the fields to deploy: selects the environment, runs the custom build, and follows its redirect.
 
+import { readBuildOutput } from "./build-output.js";
 import { readWranglerFile } from "./config-file.js";
 import { buildCommandOf, runCustomBuild } from "./custom-build.js";
 import { variablesOf } from "./dotenv.js";
@@ -17,9 +18,12 @@ import { expectNoVitePlugin, followRedirect } from "./redirect.js";
  * @param {string[]} context.notes
  */
 export function effectiveConfig(root, { variables, skipsBuild, hasOwnAssets, notes }) {
-  const file = readWranglerFile(root);
   // As in Wrangler, an empty value selects the top-level environment explicitly.
   const selected = variablesOf(root, variables).CLOUDFLARE_ENV;
+  const output = readBuildOutput(root, selected, notes);
+  if (output) return { ...output, hasCustomBuild: false };
+
+  const file = readWranglerFile(root);
   /** @param {import("./config-file.js").Table} config */
   function build(config) {
     if (!skipsBuild) runCustomBuild(config, root, variablesOf(root, variables, selected));

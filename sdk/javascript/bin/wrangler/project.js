@@ -11,7 +11,7 @@ import { parseVariable } from "../../src/cloudflare/variable.js";
 import { ASSETS_COPY, assetsOf } from "./assets.js";
 import { MANIFEST_FILE, readManifest } from "./bundling.js";
 import { classesOf } from "./classes.js";
-import { compatibilityOf } from "./compatibility.js";
+import { compatibilityOf, enabledFlagsOf } from "./compatibility.js";
 import { readConfigFile } from "./config-file.js";
 import { deployOptionsOf } from "./deploy-options.js";
 import { localSecretsOf } from "./dotenv.js";
@@ -47,6 +47,7 @@ function nameOf(config, overrides, environment) {
 
 /** @type {(config: Table, base: string) => string} */
 function mainOf(config, base) {
+  if (!config.keys.includes("main")) throw config.error("main", "is missing: set it to the Worker's entry point, such as src/index.ts");
   const main = resolve(base, config.string("main").replaceAll("\\", "/"));
   if (!statSync(main, { throwIfNoEntry: false })?.isFile()) throw config.error("main", `is ${main}, which is not a file`);
   if (!/\.[cm]?[jt]sx?$/.test(main)) throw config.error("main", "is supported only as JavaScript or TypeScript");
@@ -110,9 +111,13 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
   const notes = [];
   const hasOwnAssets = overrides.table("gateway").keys.includes("assets");
   const { config, directory: base, environment, hasCustomBuild } = effectiveConfig(root, { variables, skipsBuild, hasOwnAssets, notes });
+  if (skipsBuild && previous && previous.environment !== environment) {
+    const [built, selected] = [previous.environment, environment].map((name) => name ?? "the top-level environment");
+    throw new Error(`the last build was for ${built}, but ${selected} is selected: pass the same --env, or omit --no-build`);
+  }
   const name = nameOf(config, overrides, environment);
   const workload = `${name}-objects`;
-  const secretFiles = [".dev.vars", ".env"].filter((file) => !isDev && existsSync(join(root, file)));
+  const secretFiles = [".dev.vars", ".env"].flatMap((file) => (environment ? [file, `${file}.${environment}`] : file)).filter((file) => !isDev && existsSync(join(root, file)));
   for (const file of secretFiles) notes.push(`secrets in ${file} are not deployed: set them on ${name} with \`shardloom secrets\``);
   const isRenamed = previous && previous.environment === environment && previous.workload !== workload;
   if (isRenamed) notes.push(`the name has changed, so ${workload} does not have the objects of ${previous.workload}`);
@@ -141,6 +146,7 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
     allowsMissing,
     missingBindings,
     compatibility: compatibilityOf(config),
+    flags: enabledFlagsOf(config),
     ...bundlingOf(config, notes),
   };
   /** @param {string} directory */

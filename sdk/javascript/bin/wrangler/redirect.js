@@ -12,7 +12,7 @@ const REDIRECT_FILE = ".wrangler/deploy/config.json";
 const VITE_FILES = ["js", "mjs", "cjs", "ts", "mts", "cts"].map((extension) => `vite.config.${extension}`);
 /** The plugin's name in a line that is not a comment. */
 const VITE_PLUGIN = /^(?![ \t]*(\/\/|\/?\*)).*["']@cloudflare\/vite-plugin["']/m;
-const BUILD_ADVICE = "run the project's build, such as `npm run build` or `npx vite build`";
+export const BUILD_ADVICE = "run the project's build, such as `npm run build` or `npx vite build`";
 /** Wrangler's bookkeeping, and defaults that the Vite plugin writes for every project. */
 const BOOKKEEPING = "configPath definedEnvironments dev legacy_env python_modules targetEnvironment topLevelName userConfigPath".split(" ");
 

@@ -46,6 +46,10 @@ export const WEB_CASES = {
     const values = [stub, stub.echo(1), stub.echo, stub.echo(1).length, {}, () => {}, Promise.resolve(), null];
     return values.map((value) => ["ServiceStub", "RpcPromise", "RpcProperty"].filter((name) => value instanceof workers[name]));
   },
+  "replacing a stack": () => [undefined, null, 1, "text"].map((stack) => {
+    const error = Object.assign(new Error(), { stack });
+    return [String(error.stack), Object.keys(error)];
+  }),
   "constructing a ServiceStub": () => new workers.ServiceStub(),
   capnweb: async (stub) => {
     const messages = [["push", ["pipeline", 0, ["greet"], ["ada"]]], ["push", ["pipeline", 0, ["object"], []]], ["push", ["pipeline", 2, ["echo"], [7]]], ["pull", 1], ["pull", 3]];

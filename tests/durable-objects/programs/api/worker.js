@@ -16,6 +16,20 @@ export { Room } from "./room.js";
 
 const GROUPS = { cases: CASES, abort: ABORT_CASES, cursors: CURSOR_CASES, web: WEB_CASES, unsupported: UNSUPPORTED };
 
+/** Sends its second event only after the object has been called. */
+function eventsUntilCalled(stub) {
+  const { readable, writable } = new TextEncoderStream();
+  const writer = writable.getWriter();
+  async function send() {
+    await writer.write("data: first\n\n");
+    while (!(await stub.history).includes("seen")) await new Promise((resolve) => setTimeout(resolve, 10));
+    await writer.write("data: second\n\n");
+    await writer.close();
+  }
+  send();
+  return new Response(readable, { headers: { "content-type": "text/event-stream" } });
+}
+
 export default class extends WorkerEntrypoint {
   async fetch(request) {
     const [, route, name] = new URL(request.url).pathname.split("/");
@@ -27,6 +41,8 @@ export default class extends WorkerEntrypoint {
       stub.echo("first").then(() => stub.echo("second"));
       return new Response(null, { status: 202 });
     }
+    if (route === "own-events") return eventsUntilCalled(this.env.Probe.getByName("own-events"));
+    if (route === "seen") return Response.json(await this.env.Probe.getByName("own-events").echo("seen"));
     if (route === "encoded") return new Response(await request.bytes(), { headers: { "content-encoding": name }, encodeBody: request.headers.get("x-encode") });
     if (route === "fixed") return new Response(request.body.pipeThrough(new FixedLengthStream(Number(name))));
     if (route === "aborter") return this.env.Aborter.getByName(name).fetch(request);

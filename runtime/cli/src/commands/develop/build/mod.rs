@@ -74,9 +74,10 @@ impl Build {
             "world": inspection.world,
             "imports": imports,
         });
-        let directory = self.directory.display().to_string();
+        let environment = self.env.map(|name| format!(" --env {name}")).unwrap_or_default();
+        let arguments = format!("{}{environment}", self.directory.display());
         global.output().print(&reply, || {
-            format_summary(&display_path, bytes.len(), &inspection) + &next_step(project.kind, &directory)
+            format_summary(&display_path, bytes.len(), &inspection) + &next_step(project.kind, &arguments)
         })
     }
 }

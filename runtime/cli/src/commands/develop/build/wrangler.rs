@@ -17,7 +17,7 @@ use crate::project::{Language, PROJECT_FILE, Project, ProjectKind};
 use crate::sdk_files::{FileSet, contents};
 use crate::source::SourceFile;
 
-const CONFIG_FILES: [&str; 3] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc"];
+const CONFIG_FILES: [&str; 4] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc", "cloudflare.config.ts"];
 const GENERATED_DIRECTORY: &str = ".shardloom/wrangler";
 
 /// The reason for translating a project.
