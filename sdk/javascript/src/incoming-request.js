@@ -2,6 +2,7 @@
 
 import { currentCall } from "./call.js";
 import { firstValue } from "./header-pairs.js";
+import { workerd } from "./web/dialect.js";
 import { bodyOfRequest, requestOfParts } from "./web/request.js";
 
 /**
@@ -12,6 +13,13 @@ import { bodyOfRequest, requestOfParts } from "./web/request.js";
  * @property {import("./web/headers.js").Pairs} headers Validated by the host. The request takes ownership of the list.
  */
 
+/** @type {(headers: IncomingHead["headers"], content: import("./chunks.js").Content) => boolean} */
+function hasContent(headers, content) {
+  if (content instanceof Uint8Array && content.length > 0) return true;
+  // workerd has an empty body if the client has announced one.
+  return firstValue(headers, "content-length") === "0" ? workerd !== undefined : !(content instanceof Uint8Array);
+}
+
 /**
  * @param {IncomingHead} head
  * @param {import("./chunks.js").Content} content
@@ -19,7 +27,7 @@ import { bodyOfRequest, requestOfParts } from "./web/request.js";
  */
 export function incomingRequest(head, content, redirect) {
   const { method, headers } = head;
-  const hasBody = method !== "GET" && method !== "HEAD" && (content instanceof Uint8Array ? content.length > 0 : firstValue(headers, "content-length") !== "0");
+  const hasBody = method !== "GET" && method !== "HEAD" && hasContent(headers, content);
   const request = requestOfParts(head.origin + head.target, method, headers, hasBody ? content : null, redirect);
   if (hasBody && content instanceof Uint8Array) bodyOfRequest(request)?.endWith(currentCall());
   return request;

@@ -8,6 +8,7 @@ import { decode } from "#engine";
 
 import { PLAIN_CALL, callObject } from "../inner-call.js";
 import { requestScope } from "./request-scope.js";
+import { decodeThrown } from "./thrown-values.js";
 import { decodeMessage } from "./wire.js";
 
 /** @import { Message, Payload } from "./wire.js" */
@@ -66,6 +67,6 @@ export class Channel {
     }
     const reply = decodeMessage(bytes);
     if (!("error" in reply.head)) return convert(reply);
-    throw reply.head.error instanceof Error ? Object.assign(reply.head.error, { remote: true }) : reply.head.error;
+    throw decodeThrown(reply.head, method === "rpc" ? this.key.slice(this.key.indexOf("/") + 1) : undefined);
   }
 }

@@ -1,10 +1,12 @@
 // Adds Cloudflare's globals, and its extensions of the standard ones. This runs before the program's modules.
 
 import { md5 } from "@noble/hashes/legacy.js";
+import manifest from "shardloom-cloudflare/manifest";
 
 import { toView } from "../crypto/idl.js";
 import { setTimeout as delay } from "../node/timers/promises.js";
 import { crypto as webCrypto } from "../web/crypto.js";
+import { followWorkerd } from "../web/dialect.js";
 import { Headers } from "../web/headers.js";
 import { Request, cfOf } from "../web/request.js";
 import { Response } from "../web/response.js";
@@ -12,10 +14,13 @@ import { viewOf } from "../web/webidl.js";
 import { FixedLengthStream, IdentityTransformStream } from "./identity-streams.js";
 import { unsupportedFunction } from "./unsupported.js";
 import { upgradeResponse } from "./upgrade.js";
+import { BROWSER_ATTRIBUTES, DIALECT } from "./web-dialect.js";
 import { CloseEvent, WebSocket, WebSocketPair, WebSocketRequestResponsePair } from "./websocket.js";
 
 const GLOBALS = {
   CloseEvent,
+  // The polyfills of Cloudflare's Vite plugin read this when they load.
+  Cloudflare: { compatibilityFlags: Object.fromEntries(manifest.flags.map((flag) => [flag, true])) },
   FixedLengthStream,
   IdentityTransformStream,
   WebSocket,
@@ -35,6 +40,9 @@ const GLOBALS = {
 
 for (const [name, value] of Object.entries(GLOBALS)) Object.defineProperty(globalThis, name, { value, configurable: true, writable: true });
 Object.assign(Response.prototype, { constructor: GLOBALS.Response, webSocket: null });
+
+followWorkerd(DIALECT);
+for (const name of BROWSER_ATTRIBUTES) Reflect.deleteProperty(Request.prototype, name);
 
 const EMPTY_CF = Object.freeze({});
 Object.defineProperty(Request.prototype, "cf", {

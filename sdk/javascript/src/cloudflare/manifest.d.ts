@@ -16,7 +16,19 @@ declare module "shardloom-cloudflare/manifest" {
     allowsMissing: boolean;
     /** The Wrangler field of each unsupported binding. */
     missingBindings: Record<string, string>;
-    compatibility: { deleteAllDeletesAlarm: boolean; hasBlobMessages: boolean };
+    /** The behaviors that `bin/wrangler/compatibility.js` derives from the date and the flags. */
+    compatibility: {
+      deleteAllDeletesAlarm: boolean;
+      hasBlobMessages: boolean;
+      hasNoCacheMode: boolean;
+      keepsErrorProperties: boolean;
+      limitsCloseReason: boolean;
+      repliesToClose: boolean;
+      stripsAuthorization: boolean;
+      stripsBom: boolean;
+    };
+    /** The compatibility flags that the Wrangler file lists, or that its date turns on. */
+    flags: string[];
     alias: Record<string, string>;
     define: Record<string, string>;
     /** The module type of each file extension. */

@@ -2,7 +2,7 @@
 
 import { Headers, headersOfPairs, pairsOfHeaders } from "../web/headers.js";
 import { Request, cfOf } from "../web/request.js";
-import { Response } from "../web/response.js";
+import { Response, givenStatusTextOf } from "../web/response.js";
 import { isJsonPrimitive } from "./serialization.js";
 import { unsupported } from "./unsupported.js";
 import { encodeMessage, takeBody } from "./wire.js";
@@ -18,10 +18,10 @@ const isHttpValue = (value) => value instanceof Request || value instanceof Resp
  */
 async function describe(value, readBody) {
   if (value instanceof Headers) return { type: "Headers", headers: pairsOfHeaders(value) };
-  const message = { headers: pairsOfHeaders(value.headers), body: await readBody(value) };
-  if (value instanceof Request) return { ...message, type: "Request", url: value.url, method: value.method, cf: cfOf(value) };
+  const message = { headers: pairsOfHeaders(value.headers), body: Reflect.get(value, "body") && ((await readBody(value)) ?? new Uint8Array()) };
+  if (value instanceof Request) return { ...message, type: "Request", url: value.url, method: value.method, redirect: Reflect.get(value, "redirect"), cf: cfOf(value) };
   if (value.status === 101) throw unsupported("WebSockets over RPC", "use the stub's fetch");
-  return { ...message, type: "Response", status: value.status, statusText: value.statusText };
+  return { ...message, type: "Response", status: value.status, statusText: givenStatusTextOf(value) };
 }
 
 /**

@@ -5,6 +5,9 @@
 
 /// <reference lib="esnext.typedarrays" />
 /// <reference path="../wasi.d.ts" />
+/// <reference path="./manifest.d.ts" />
+
+import manifest from "shardloom-cloudflare/manifest";
 
 import { NESTING_MAX, tooDeep } from "../nesting.js";
 
@@ -12,7 +15,11 @@ import { NESTING_MAX, tooDeep } from "../nesting.js";
 
 /** A message has its values in a list in its head. */
 const MESSAGE_LEVELS = 2;
-const ERRORS = ["Error", "EvalError", "RangeError", "ReferenceError", "SyntaxError", "TypeError", "URIError"];
+/** The errors that keep their class. */
+export const ERROR_NAMES = ["AggregateError", "Error", "EvalError", "RangeError", "ReferenceError", "SyntaxError", "TypeError", "URIError"];
+/** The properties of an error that are not among its fields. */
+const ERROR_BASICS = ["message", "name", "stack"];
+const { keepsErrorProperties } = manifest.compatibility;
 
 /** @type {(type: string, content?: unknown) => object} */
 const tagged = (type, content) => ({ $: type, v: content });
@@ -71,7 +78,7 @@ function encode(value, encoding) {
     encoded = encodeArray(value, encoding);
   } else {
     const prototype = Object.getPrototypeOf(value);
-    encoded = prototype === Object.prototype || prototype === null ? encodeFields(value, encoding) : encodeInstance(value, encoding);
+    encoded = prototype === Object.prototype ? encodeFields(value, encoding) : encodeInstance(value, encoding);
   }
   encoding.levelsLeft++;
   return encoded;
@@ -140,15 +147,22 @@ function encodeInstance(value, encoding) {
   const type = Object.prototype.toString.call(value).slice(8, -1);
   if (ArrayBuffer.isView(value)) return tagged("View", [type, encode(value.buffer, encoding), value.byteOffset, value.byteLength]);
   if (type !== "Object") throw notCloneable(type);
-  if (encoding.rejectsInstances) throw notCloneable(value.constructor?.name);
+  if (encoding.rejectsInstances) throw notCloneable(value.constructor?.name ?? "Object without a prototype");
   return encodeFields(value, encoding);
 }
 
 /** @type {(error: Error, encoding: Encoding) => unknown} */
 function encodeError(error, encoding) {
-  const entries = Object.entries(error);
-  if ("cause" in error) entries.push(["cause", error.cause]);
-  return tagged("Error", [String(error.name), String(error.message), encodeEntries(entries, encoding)]);
+  const keys = Object.getOwnPropertyNames(error).filter((key) => (keepsErrorProperties ? !ERROR_BASICS.includes(key) : key === "cause"));
+  const name = String(error.name);
+  const keepsName = keepsErrorProperties || (ERROR_NAMES.includes(name) && name !== "AggregateError");
+  return tagged("Error", [keepsName ? name : "Error", String(error.message), encodeEntries(keys.map((key) => [key, Reflect.get(error, key)]), encoding)]);
+}
+
+/** @type {(name: string, message: string) => Error} */
+export function createError(name, message) {
+  const error = new Error(message);
+  return ERROR_NAMES.includes(name) ? Object.setPrototypeOf(error, Reflect.get(globalThis, name).prototype) : Object.assign(error, { name });
 }
 
 /**
@@ -187,7 +201,7 @@ function decode(node, objects) {
 /** @type {(object: object, entries: [string, unknown][], objects: unknown[]) => void} */
 function decodeFields(object, entries, objects) {
   for (const [key, node] of entries) {
-    const enumerable = !(object instanceof Error && key === "cause");
+    const enumerable = keepsErrorProperties || !(object instanceof Error && key === "cause");
     Object.defineProperty(object, key, { value: decode(node, objects), enumerable, writable: true, configurable: true });
   }
 }
@@ -222,10 +236,8 @@ function create(type, content, objects) {
     }
     case "DOMException":
       return new DOMException(content[0], content[1]);
-    case "Error": {
-      const [name, message] = content;
-      return ERRORS.includes(name) ? Reflect.get(globalThis, name)(message) : Object.assign(new Error(message), { name });
-    }
+    case "Error":
+      return createError(content[0], content[1]);
     default:
       throw new Error(`a stored value has the unknown type ${JSON.stringify(type)}: the JSON key "$" is reserved`);
   }

@@ -1,9 +1,13 @@
 // A stub's `fetch`, with its signals, redirects and upgrades.
 
-import { firstValue } from "../header-pairs.js";
-import { BODY_HEADERS, CREDENTIAL_HEADERS, REDIRECTS_MAX, redirectsToGet } from "../redirects.js";
+/// <reference path="./manifest.d.ts" />
+
+import manifest from "shardloom-cloudflare/manifest";
+
+import { firstValue, removePairs } from "../header-pairs.js";
+import { REDIRECTS_MAX, redirectsToGet } from "../redirects.js";
 import { Request, partsOfRequest } from "../web/request.js";
-import { REDIRECTS, asFetched, responseOfParts } from "../web/response.js";
+import { BODILESS, REDIRECTS, asFetched, responseOfParts } from "../web/response.js";
 import { URL } from "../web/url.js";
 import { decodedContent } from "./content-encoding.js";
 import { requestScope } from "./request-scope.js";
@@ -16,12 +20,34 @@ import { encodeHttpMessage, takeBody } from "./wire.js";
 /** @import { Channel } from "./channel.js" */
 /** @import { Message, RequestHead } from "./wire.js" */
 
-/** @type {(head: RequestHead, status: number, location: string) => RequestHead} */
+const NO_BYTES = new Uint8Array();
+/** @type {[string, string][]} */
+const NO_CACHE = [["cache-control", "no-cache"], ["pragma", "no-cache"]];
+
+/**
+ * Returns the URL without its fragment.
+ *
+ * @param {string} url
+ */
+function addressOf(url) {
+  if (!url.startsWith("http")) throw new TypeError(`Fetch API cannot load: ${url}`);
+  const end = url.indexOf("#");
+  return end === -1 ? url : url.slice(0, end);
+}
+
+/** @param {RequestHead} head Its URL is normalized. */
+const withoutCredentials = (head) => ({ ...head, url: head.url.replace(/^(\w+:\/\/)[^/]*@/, "$1") });
+
+/**
+ * Unlike the standard, workerd keeps the cookies and the content's headers.
+ *
+ * @type {(head: RequestHead, status: number, location: string) => RequestHead}
+ */
 function redirect(head, status, location) {
   const url = new URL(location, head.url);
-  const isGet = redirectsToGet(status, head.method);
-  const removed = [...(isGet ? BODY_HEADERS : []), ...(url.origin === new URL(head.url).origin ? [] : CREDENTIAL_HEADERS)];
-  return { ...head, url: url.href, method: isGet ? "GET" : head.method, headers: head.headers.filter(([name]) => !removed.includes(name)) };
+  const headers = head.headers.slice();
+  if (manifest.compatibility.stripsAuthorization && url.origin !== new URL(head.url).origin) removePairs(headers, "authorization");
+  return { ...head, url: addressOf(url.href), method: redirectsToGet(status, head.method) ? "GET" : head.method, headers };
 }
 
 /** The requests of one `fetch`. */
@@ -42,18 +68,27 @@ class Exchange {
   /** @type {(head: RequestHead) => Promise<Response>} */
   send(head) {
     this.request.signal?.throwIfAborted();
-    const body = head.method === "GET" ? null : this.body;
+    const hasLength = firstValue(head.headers, "content-length") !== undefined;
+    // As on workerd, a request with a length has a body, even if the length is wrong.
+    const body = this.body ?? (hasLength ? NO_BYTES : null);
+    let sent = head.url.includes("@") ? withoutCredentials(head) : head;
+    if (!hasLength && body instanceof Uint8Array) sent = { ...sent, headers: [...head.headers, ["content-length", `${body.length}`]] };
     // Awaiting the body here would let a later call of the stub overtake this one.
-    const message = body instanceof Promise ? body.then((bytes) => encodeHttpMessage(head, bytes)) : encodeHttpMessage(head, body);
+    const message = body instanceof Promise ? body.then((bytes) => encodeHttpMessage(sent, bytes ?? NO_BYTES)) : encodeHttpMessage(sent, body);
     return /** @type {Promise<Response>} */ (this.channel.send("fetch", message, (reply) => this.#receive(head, reply)));
   }
 
   /** @type {(head: RequestHead, reply: Message) => Response | Promise<Response>} */
   #receive(head, { head: { status, statusText, headers }, body }) {
-    const mode = this.request.redirect;
-    const location = mode !== "manual" && REDIRECTS.includes(status) ? firstValue(headers, "location") : undefined;
-    if (location === undefined) return asFetched(responseOfParts(status, headers, body && decodedContent(body, headers), statusText), head.url, this.#redirects > 0);
-    if (mode === "error") throw new TypeError('received a redirect, but `redirect` is "error"');
+    const location = this.request.redirect !== "manual" && REDIRECTS.includes(status) ? firstValue(headers, "location") : undefined;
+    if (location === undefined) {
+      const hasBody = head.method !== "HEAD" && (body !== null || !BODILESS.includes(status));
+      const content = hasBody ? decodedContent(body ?? NO_BYTES, headers) : null;
+      return asFetched(responseOfParts(status, headers, content, statusText), head.url, this.#redirects > 0);
+    }
+    const canRepeat = this.body === null || this.request.body?.isRepeatable;
+    if (!canRepeat && status !== 303) throw new TypeError("received a redirect, but a streamed body cannot be sent again");
+    if (redirectsToGet(status, head.method)) this.body = null;
     if (this.#redirects++ === REDIRECTS_MAX) throw new TypeError("Too many redirects.");
     return this.send(redirect(head, status, location));
   }
@@ -90,9 +125,10 @@ export function fetchObject(channel, input, init) {
   try {
     const request = input instanceof Request && init === undefined ? input : new Request(input, init);
     const parts = partsOfRequest(request);
-    const head = { name: channel.name, url: parts.url, method: parts.method, headers: parts.headers.slice(), cf: parts.cf };
+    const head = { name: channel.name, url: addressOf(parts.url), method: parts.method, headers: parts.headers.slice(), cf: parts.cf };
+    if (parts.cache !== undefined) head.headers.push(...NO_CACHE.filter(([name]) => firstValue(head.headers, name) === undefined));
     if (isUpgrade(head.headers)) return Promise.resolve(forwardSocket(channel, head));
-    const response = new Exchange(channel, parts, parts.body && takeBody(request)).send(head);
+    const response = new Exchange(channel, parts, parts.body && (takeBody(request) ?? NO_BYTES)).send(head);
     return parts.signal === undefined ? response : untilAborted(response, parts.signal);
   } catch (error) {
     return Promise.reject(error);

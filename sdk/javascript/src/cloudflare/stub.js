@@ -2,6 +2,7 @@
 
 /// <reference lib="esnext.disposable" />
 
+import { isObject } from "../web/webidl.js";
 import { Channel } from "./channel.js";
 import { keyOf } from "./id.js";
 import { encodeCall, valuesOf } from "./rpc-values.js";
@@ -43,8 +44,18 @@ function memberOf(read, name) {
   if (name === "then" || name === "catch" || name === "finally") {
     return (/** @type {unknown[]} */ ...callbacks) => Reflect.apply(Promise.prototype[name], read(), callbacks);
   }
-  const readMember = async () => (await read())[name];
+  const readMember = async () => fieldOf(await read(), name);
   return new Proxy(callOnResult, { get: (_, inner) => memberOf(readMember, inner) });
+}
+
+/**
+ * Only the fields of a plain object can be read before it has been awaited.
+ *
+ * @type {(value: any, name: string) => unknown}
+ */
+function fieldOf(value, name) {
+  if (isObject(value) && Object.getPrototypeOf(value) === Object.prototype && Object.hasOwn(value, name)) return Reflect.get(value, name);
+  throw Object.assign(new TypeError(`The RPC receiver does not implement the method "${name}".`), { remote: true });
 }
 
 const callOnResult = () => {
@@ -97,7 +108,7 @@ const STUB_PROTOTYPE = { [Symbol.toStringTag]: "DurableObject", then: undefined,
 /** @param {import("./id.js").DurableObjectId} id */
 export function createStub(id) {
   const target = Object.create(STUB_PROTOTYPE);
-  target.id = id;
   target.name = id.name;
+  target.id = id;
   return new Proxy(target, new StubHandler(keyOf(id), id.name));
 }

@@ -19,6 +19,8 @@ export const READY_STATES = { CONNECTING: 0, OPEN: 1, CLOSING: 2, CLOSED: 3 };
 const ATTACHMENT_LENGTH_MAX = 64 * 1024;
 /** The limit of RFC 6455. */
 const REASON_BYTES_MAX = 123;
+/** RFC 6455 forbids these in a frame. */
+const RESERVED_CODES = [1004, 1005, 1006, 1015];
 
 /**
  * The part of a socket that outlives the instance.
@@ -42,6 +44,7 @@ class SocketState {
   readyState = READY_STATES.OPEN;
   isAccepted = false;
   hasSentClose = false;
+  binaryType = manifest.compatibility.hasBlobMessages ? "blob" : "arraybuffer";
   /** @type {SocketRecord} */
   record = {};
   /** @type {WebSocket | undefined} */
@@ -81,7 +84,9 @@ export let stateOf;
 const bytesOf = (message) => viewOf(message) ?? (message instanceof Blob ? bytesOfBlob(message) : undefined);
 
 /** @param {number} code */
-const isSendable = (code) => (code >= 1000 && code <= 1003) || (code >= 1007 && code <= 1014) || (code >= 3000 && code <= 4999);
+const isSendable = (code) => code <= 1014 || code >= 3000;
+
+const notAccepted = () => new TypeError("You must call one of accept() or state.acceptWebSocket() on this WebSocket before sending messages.");
 
 /**
  * Returns the longest prefix that fits in a close frame and is valid UTF-8.
@@ -90,9 +95,25 @@ const isSendable = (code) => (code >= 1000 && code <= 1003) || (code >= 1007 && 
  */
 export const closeReason = (bytes, length = REASON_BYTES_MAX) => decode(bytes.subarray(0, length)) ?? closeReason(bytes, length - 1);
 
+/**
+ * Validates the arguments of `close`. As on workerd, a close handler cannot pass on a code of 1005 or 1006.
+ *
+ * @type {(given: number | undefined, reason: string | undefined) => { code: number, reason: string }}
+ */
+function closeFrameOf(given, reason) {
+  const code = given === undefined ? 1000 : given | 0;
+  if (code < 1000 || code > 4999 || RESERVED_CODES.includes(code)) throw new DOMException(`Invalid WebSocket close code: ${code}.`, "InvalidAccessError");
+  if (reason === undefined) return { code, reason: "" };
+  const bytes = encode(`${reason}`);
+  if (bytes.length > REASON_BYTES_MAX && manifest.compatibility.limitsCloseReason) {
+    throw new DOMException(`WebSocket close reason must not be longer than ${REASON_BYTES_MAX} bytes when UTF-8 encoded.`, "SyntaxError");
+  }
+  if (given === undefined) throw new DOMException("If you specify a WebSocket close reason, you must also specify a code.", "InvalidAccessError");
+  return { code, reason: closeReason(bytes) };
+}
+
 export class WebSocket extends EventTarget {
   #state = new SocketState();
-  binaryType = manifest.compatibility.hasBlobMessages ? "blob" : "arraybuffer";
 
   static {
     stateOf = (socket) => socket.#state;
@@ -112,6 +133,14 @@ export class WebSocket extends EventTarget {
     return this.#state.readyState;
   }
 
+  get binaryType() {
+    return this.#state.binaryType;
+  }
+
+  set binaryType(type) {
+    if (type === "blob" || type === "arraybuffer") this.#state.binaryType = type;
+  }
+
   accept() {
     if (this.#state.record.tags) throw new TypeError("Can't accept() WebSocket after enabling hibernation.");
     this.#state.accept();
@@ -120,7 +149,7 @@ export class WebSocket extends EventTarget {
   /** @param {unknown} message */
   send(message) {
     const state = this.#state;
-    if (!state.isAccepted) throw new TypeError("You must call one of accept() or state.acceptWebSocket() on this WebSocket before sending messages.");
+    if (!state.isAccepted) throw notAccepted();
     if (state.hasSentClose) throw new TypeError("Can't call WebSocket send() after close().");
     const data = typeof message === "string" ? message : (bytesOf(message) ?? `${message}`);
     if (state.connection === undefined) return state.sendWhenBound(data.slice());
@@ -133,13 +162,20 @@ export class WebSocket extends EventTarget {
     }
   }
 
-  close(code = 1000, reason = "") {
-    // Close handlers commonly pass on the code that they received, which can be 1005 or 1006.
-    if (this.readyState !== READY_STATES.OPEN) return;
-    if (!isSendable(code)) throw new DOMException(`Invalid WebSocket close code: ${code}.`, "InvalidAccessError");
-    this.#state.readyState = READY_STATES.CLOSING;
-    this.#state.hasSentClose = true;
-    this.#state.whenBound((connection) => connection.close(code, closeReason(encode(`${reason}`))));
+  /**
+   * @param {number} [code]
+   * @param {string} [reason]
+   */
+  close(code, reason) {
+    const state = this.#state;
+    const frame = closeFrameOf(code, reason);
+    if (state.hasSentClose) return;
+    if (!state.isAccepted) throw notAccepted();
+    const isOpen = state.readyState === READY_STATES.OPEN;
+    if (isOpen && !isSendable(frame.code)) throw unsupported(`the close code ${frame.code}`, "use 3000 to 4999");
+    state.hasSentClose = true;
+    state.readyState = isOpen ? READY_STATES.CLOSING : READY_STATES.CLOSED;
+    if (isOpen) state.whenBound((connection) => connection.close(frame.code, frame.reason));
   }
 
   /** @param {unknown} value */

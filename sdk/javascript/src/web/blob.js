@@ -16,6 +16,13 @@ import { CLONE, defineInterface, expectArguments, isObject, toDictionary, toEnum
  */
 export let bytesOfBlob;
 
+/**
+ * Creates the blob of a body. Unlike the constructor, this does not convert the type to lower case.
+ *
+ * @type {(content: string | Uint8Array, type: string) => Blob}
+ */
+export let blobOfBody;
+
 export class Blob {
   /** @type {Uint8Array} */
   #bytes;
@@ -23,6 +30,11 @@ export class Blob {
 
   static {
     bytesOfBlob = (blob) => blob.#bytes;
+    blobOfBody = (content, type) => {
+      const blob = new Blob([content]);
+      blob.#type = type;
+      return blob;
+    };
   }
 
   /**

@@ -4,10 +4,12 @@ import { encode } from "#engine";
 
 import { TAKE_CONTENT, readAll, sourceOf } from "../chunks.js";
 import { firstValue } from "../header-pairs.js";
-import { Blob, bytesOfBlob } from "./blob.js";
+import { Blob, blobOfBody, bytesOfBlob } from "./blob.js";
 import { BYTE_LENGTH, byteStream, lockUnopened, takeUnopened, unopenedContent } from "./byte-stream.js";
-import { decodeLossy, decodeText, withoutBom } from "./decode-text.js";
+import { decodeLossy } from "./decode-text.js";
+import { workerd } from "./dialect.js";
 import { FormData, formOfEntries } from "./form.js";
+import { mimeTypeOf } from "./mime-type.js";
 import { decodeMultipart, encodeMultipart } from "./multipart.js";
 import { URLSearchParams } from "./search-params.js";
 import { ReadableStream } from "./streams.js";
@@ -211,7 +213,7 @@ export function includeBody(Class, bodyOf) {
       return (await bytes.call(this)).buffer;
     },
     bytes,
-    blob: reading((content, message) => new Blob([content], { type: typeOf(message).replace(/\s*;\s*/g, ";") })),
+    blob: reading((content, message) => blobOfBody(content, mimeTypeOf(typeOf(message)))),
     formData: reading((content, message) => formOf(encoded(content), typeOf(message))),
     json: reading((content) => JSON.parse(textOf(content))),
     text: reading(textOf),
@@ -220,7 +222,10 @@ export function includeBody(Class, bodyOf) {
 }
 
 /** @param {string | Uint8Array} content */
-const textOf = (content) => (typeof content === "string" ? withoutBom(toUsvString(content)) : decodeText(content));
+function textOf(content) {
+  const text = typeof content === "string" ? toUsvString(content) : decodeLossy(content);
+  return text[0] === "\ufeff" && !workerd?.keepsBom ? text.slice(1) : text;
+}
 
 /**
  * @param {Uint8Array} bytes

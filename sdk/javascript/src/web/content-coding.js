@@ -51,7 +51,7 @@ export function decodeContent(pairs, content, errorOf = (message) => new TypeErr
 }
 
 /** @type {(content: string | Content) => ChunkSource} */
-function sourceOfContent(content) {
+export function sourceOfContent(content) {
   if (typeof content !== "string" && !(content instanceof Uint8Array)) return content;
   const chunks = content.length === 0 ? [] : [typeof content === "string" ? encode(content) : content];
   return { read: async () => chunks.pop() ?? null, cancel() {} };

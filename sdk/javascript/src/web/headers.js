@@ -1,8 +1,9 @@
 // `Headers`. As on other servers, no names are forbidden.
 
 import { allValues, compareNames, firstValue, removePairs, setPair } from "../header-pairs.js";
+import { workerd } from "./dialect.js";
 import { memoize } from "./memoize.js";
-import { INTERNAL, defineInterface, definePairIterable, expectArguments, isObject, toByteString } from "./webidl.js";
+import { INTERNAL, defineInterface, definePairIterable, expectArguments, isObject, toByteString, toUsvString } from "./webidl.js";
 
 /** @typedef {[string, string][]} Pairs Names are in lower case. Lists share their pairs, so a pair is never modified. */
 
@@ -194,7 +195,7 @@ function pairOf(field, value) {
 /** @param {string} text */
 function valueOf(text) {
   if (PRINTABLE.test(text)) return text.trim();
-  const value = toByteString(text).replace(/^[\t\n\r ]+|(?<![\t\n\r ])[\t\n\r ]+$/g, "");
+  const value = (workerd ? toUsvString(text) : toByteString(text)).replace(/^[\t\n\r ]+|(?<![\t\n\r ])[\t\n\r ]+$/g, "");
   if (/[\0\r\n]/.test(value)) throw new TypeError("a header value must not contain a line break or a NUL");
   return value;
 }

@@ -6,6 +6,7 @@ import { decode, encode } from "#engine";
 import { concatenated } from "../chunks.js";
 import { File, bytesOfBlob } from "./blob.js";
 import { decodeLossy } from "./decode-text.js";
+import { workerd } from "./dialect.js";
 import { entriesOf, formOfEntries } from "./form.js";
 
 /** @import { Entry, FormData } from "./form.js" */
@@ -22,10 +23,12 @@ const PARAMETER = /;\s*([^\s=;]+)\s*=\s*(?:"([^"]*)"|([^\s;]*))/g;
 const ESCAPED_PARAMETER = /\s*;\s*([^\s=;]+)\s*=\s*(?:"((?:[^"\\]|\\.)*)"|([^\s;"]*))/gy;
 
 /** @param {string} text */
-const withCrlf = (text) => text.replace(/\r\n?|\n/g, "\r\n");
+const withCrlf = (text) => (workerd ? text : text.replace(/\r\n?|\n/g, "\r\n"));
 
 /** @param {string} name */
 const escaped = (name) => name.replace(/["\r\n]/g, encodeURIComponent);
+
+const randomDigits = () => Math.floor(Math.random() * 2 ** 32).toString(16).padStart(8, "0");
 
 /**
  * Returns the encoded form and its content type.
@@ -33,14 +36,14 @@ const escaped = (name) => name.replace(/["\r\n]/g, encodeURIComponent);
  * @param {FormData} form
  */
 export function encodeMultipart(form) {
-  const boundary = `shardloom-${Math.random().toString(36).slice(2)}${Math.random().toString(36).slice(2)}`;
+  const boundary = randomDigits() + randomDigits() + randomDigits() + randomDigits();
   const parts = entriesOf(form).flatMap(([name, value]) => {
     const head = `--${boundary}\r\nContent-Disposition: form-data; name="${escaped(withCrlf(name))}"`;
     if (typeof value === "string") return [encode(`${head}\r\n\r\n${withCrlf(value)}\r\n`)];
     const type = value.type || "application/octet-stream";
     return [encode(`${head}; filename="${escaped(value.name)}"\r\nContent-Type: ${type}\r\n\r\n`), bytesOfBlob(value), CRLF];
   });
-  return { content: concatenated([...parts, encode(`--${boundary}--\r\n`)]), type: `multipart/form-data; boundary=${boundary}` };
+  return { content: concatenated([...parts, encode(`--${boundary}--${workerd ? "" : "\r\n"}`)]), type: `multipart/form-data; boundary=${boundary}` };
 }
 
 /**
@@ -87,7 +90,7 @@ function entryOf(head, content) {
   const parameters = parametersOf(/^content-disposition:[ \t]*form-data(.*)/im.exec(head)?.[1] ?? "");
   const [name, filename] = ["name", "filename"].map((key) => nameOf(parameters, key));
   if (name === undefined) throw malformed("a part has no name");
-  const type = /^content-type:(.*)/im.exec(head)?.[1]?.trim() ?? "text/plain";
+  const type = /^content-type:(.*)/im.exec(head)?.[1]?.trim() ?? (workerd ? "" : "text/plain");
   return [name, filename === undefined ? textOf(content) : new File([content], filename, { type })];
 }
 

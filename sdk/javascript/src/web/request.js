@@ -2,6 +2,7 @@
 
 import { AbortSignal } from "./abort.js";
 import { Body, extractBody, includeBody } from "./body.js";
+import { workerd } from "./dialect.js";
 import { TOKEN, headersOfPairs, pairsOfInit } from "./headers.js";
 import { memoize } from "./memoize.js";
 import { plainUrl } from "./plain-url.js";
@@ -11,15 +12,17 @@ import { INTERNAL, defineInterface, toDictionary, toEnum } from "./webidl.js";
 /** @import { Content } from "../chunks.js" */
 /** @import { Headers, Pairs } from "./headers.js" */
 /** @typedef {Readonly<Record<string, unknown>> & { signal?: AbortSignal | undefined }} Options Only those that were given. */
+/** @typedef {Body & { isRepeatable?: true }} RequestBody It is repeatable if the program has passed its whole content. */
 
 /**
  * @typedef {object} RequestParts
  * @property {string} url
  * @property {string} method
  * @property {Pairs} headers The request's own list.
- * @property {Body | null} body Its method `take` consumes it, and returns text or a `Content`.
+ * @property {RequestBody | null} body Its method `take` consumes it, and returns text or a `Content`.
  * @property {string} redirect
  * @property {AbortSignal | undefined} signal Undefined if nothing can abort the request.
+ * @property {unknown} cache Undefined unless it was given.
  * @property {unknown} cf
  */
 
@@ -61,6 +64,8 @@ const NO_OPTIONS = {};
 const MANUAL_REDIRECT = { redirect: "manual" };
 /** @type {Pairs} The placeholder until an instance gets its own list. */
 const NO_PAIRS = [];
+/** @type {WeakMap<Request, AbortSignal>} Few requests are asked for their signal, and a field would slow down all of them. */
+const signals = new WeakMap();
 
 /** @type {(request: Request) => Body | null} */
 export let bodyOfRequest;
@@ -81,26 +86,27 @@ export class Request {
   #isNormalized = false;
   #method = "GET";
   #pairs = NO_PAIRS;
-  /** @type {Body | null} */
+  /** @type {RequestBody | null} */
   #body = null;
   #options = NO_OPTIONS;
+  /** On workerd, the headers of such a request are immutable. */
+  #isReceived = false;
   /** @type {Headers | undefined} */
   #headers;
-  /** @type {AbortSignal | undefined} */
-  #signal;
 
   static {
     bodyOfRequest = (request) => request.#body;
     cfOf = (request) => request.#options.cf;
     partsOfRequest = (request) => {
-      const { redirect = "follow", signal, cf } = request.#options;
-      return { url: request.url, method: request.#method, headers: request.#pairs, body: request.#body, redirect: /** @type {string} */ (redirect), signal, cf };
+      const { redirect = "follow", signal, cache, cf } = request.#options;
+      return { url: request.url, method: request.#method, headers: request.#pairs, body: request.#body, redirect: /** @type {string} */ (redirect), signal, cache, cf };
     };
     requestOfParts = (url, method, pairs, content, redirect, cf) => {
       const request = new Request(INTERNAL);
       request.#url = url;
       request.#method = method;
       request.#pairs = pairs;
+      request.#isReceived = true;
       if (content !== null) request.#body = new Body(content);
       if (redirect === "manual" && cf === undefined) request.#options = MANUAL_REDIRECT;
       else if (redirect !== undefined || cf !== undefined) request.#options = { redirect, cf };
@@ -111,7 +117,7 @@ export class Request {
         configurable: true,
         /** @this {Request} */
         get() {
-          return this.#options[name] ?? fallback;
+          return this.#options[name] ?? (workerd && name === "cache" ? undefined : fallback);
         },
       });
     }
@@ -132,12 +138,19 @@ export class Request {
     const method = init.method === undefined ? (other ? other.#method : "GET") : methodOf(init.method);
     if (this.#options.mode === "no-cors" && !/^(GET|HEAD|POST)$/.test(method)) throw new TypeError(`no-cors does not allow ${method}`);
     this.#method = method;
-    const { headers, body = null } = init;
+    const { headers, body } = init;
     this.#pairs = headers === undefined ? (other ? other.#pairs.slice() : []) : pairsOfInit(headers);
-    const inherited = other ? other.#body : null;
-    if (body === null && inherited === null) return;
-    if (method === "GET" || method === "HEAD") throw new TypeError(`a ${method} request cannot have a body`);
-    this.#body = body === null ? /** @type {Body} */ (inherited).transfer() : extractBody(body, this.#pairs);
+    const hasOwnBody = body !== undefined && body !== null;
+    const inherited = other && !(workerd && body === null) ? other.#body : null;
+    if (!hasOwnBody && inherited === null) return;
+    if (method === "GET" || method === "HEAD") {
+      // On workerd, a received request with a length has a body, whatever its method, and can be copied.
+      const isCopy = init instanceof Request || (!hasOwnBody && init.method === undefined);
+      if (!workerd || !isCopy) throw new TypeError(`a ${method} request cannot have a body`);
+    }
+    this.#body = hasOwnBody ? extractBody(body, this.#pairs) : /** @type {Body} */ (inherited).transfer();
+    const source = !hasOwnBody ? inherited : #body in init ? init.#body : null;
+    if (source ? source.isRepeatable : this.#body.stream === undefined) this.#body.isRepeatable = true;
   }
 
   get url() {
@@ -153,19 +166,22 @@ export class Request {
   }
 
   get headers() {
-    return (this.#headers ??= headersOfPairs(this.#pairs));
+    return (this.#headers ??= headersOfPairs(this.#pairs, this.#isReceived && workerd !== undefined));
   }
 
   get signal() {
     const source = this.#options.signal;
-    return (this.#signal ??= source === undefined ? new AbortSignal(INTERNAL) : AbortSignal.any([source]));
+    if (!signals.has(this)) signals.set(this, source === undefined ? new AbortSignal(INTERNAL) : AbortSignal.any([source]));
+    return /** @type {AbortSignal} */ (signals.get(this));
   }
 
   clone() {
     const copy = requestOfParts(this.#url, this.#method, this.#pairs.slice(), null);
     copy.#isNormalized = this.#isNormalized;
+    copy.#isReceived = this.#isReceived;
     copy.#options = this.#options;
     copy.#body = this.#body?.clone() ?? null;
+    if (copy.#body && this.#body?.isRepeatable) copy.#body.isRepeatable = true;
     return copy;
   }
 }
@@ -173,14 +189,17 @@ export class Request {
 /** @param {unknown} input */
 function urlOf(input) {
   const text = `${input}`;
-  if (plainUrl(text)) return text;
+  const plain = plainUrl(text);
+  if (plain) return plain.href;
   const url = URL.parse(text);
   if (url === null) throw new TypeError("a request needs a valid absolute URL, such as https://example.com/path");
-  if (Reflect.get(url, "username") !== "" || Reflect.get(url, "password") !== "") throw new TypeError("the URL must not contain credentials: use the authorization header");
+  const hasCredentials = Reflect.get(url, "username") !== "" || Reflect.get(url, "password") !== "";
+  if (hasCredentials && !workerd) throw new TypeError("the URL must not contain credentials: use the authorization header");
   return url.href;
 }
 
 const methodOf = memoize((method) => {
+  if (workerd) return workerd.methodOf(method);
   if (!TOKEN.test(method) || /^(connect|trace|track)$/i.test(method)) throw new TypeError(`${JSON.stringify(method)} is not an allowed method`);
   // The standard leaves out PATCH, but servers accept it only in upper case.
   return /^(delete|get|head|options|patch|post|put)$/i.test(method) ? method.toUpperCase() : method;
@@ -194,22 +213,28 @@ const methodOf = memoize((method) => {
 function optionsOf(init, inherited) {
   /** @type {Record<string, unknown>} */
   const options = inherited === NO_OPTIONS ? {} : { ...inherited };
-  for (let index = 0, entry; (entry = ENUMS[index]); index++) {
-    const value = init[entry[0]];
-    if (value !== undefined) options[entry[0]] = toEnum(entry[0], value, entry[1]);
-  }
+  if (workerd) workerd.addRequestOptions(options, init);
+  else addStandardOptions(options, init);
   const { signal } = init;
   if (signal !== undefined) {
     if (signal !== null && !(signal instanceof AbortSignal)) throw new TypeError("signal must be an AbortSignal");
     options.signal = signal ?? undefined;
   }
-  if (init.window !== undefined && init.window !== null) throw new TypeError("window must be null");
   if (init.cf !== undefined) options.cf = init.cf;
+  return options;
+}
+
+/** @type {(options: Record<string, unknown>, init: Record<string, unknown>) => void} */
+function addStandardOptions(options, init) {
+  for (let index = 0, entry; (entry = ENUMS[index]); index++) {
+    const value = init[entry[0]];
+    if (value !== undefined) options[entry[0]] = toEnum(entry[0], value, entry[1]);
+  }
+  if (init.window !== undefined && init.window !== null) throw new TypeError("window must be null");
   if (init.integrity !== undefined) options.integrity = `${init.integrity}`;
   if (init.keepalive !== undefined) options.keepalive = Boolean(init.keepalive);
   if (init.referrer !== undefined) options.referrer = init.referrer === "" ? "" : new URL(`${init.referrer}`).href;
   if (options.cache === "only-if-cached" && options.mode !== "same-origin") throw new TypeError("only-if-cached requires the mode same-origin");
-  return options;
 }
 
 includeBody(Request, bodyOfRequest);

@@ -3,13 +3,14 @@
 import { TAKE_PARTS } from "../chunks.js";
 import { HOP_BY_HOP, removePairs } from "../header-pairs.js";
 import { Body, extractBody, includeBody } from "./body.js";
+import { workerd } from "./dialect.js";
 import { headersOfPairs, pairsOfInit } from "./headers.js";
 import { URL } from "./url.js";
-import { defineInterface, toDictionary } from "./webidl.js";
+import { defineInterface, toByteString, toDictionary } from "./webidl.js";
 
 /** @import { Content, ResponseParts } from "../chunks.js" */
 /** @import { Headers, Pairs } from "./headers.js" */
-/** @typedef {Readonly<{ statusText: string, type: string, url: string, redirected: boolean, isImmutable: boolean }>} Details */
+/** @typedef {Readonly<{ statusText: string | undefined, type: string, url: string, redirected: boolean, isImmutable: boolean }>} Details */
 /** @typedef {{ status?: unknown, statusText?: unknown, headers?: unknown }} ResponseInit */
 
 /** Statuses whose responses have no body. */
@@ -17,7 +18,9 @@ export const BODILESS = [204, 205, 304];
 export const REDIRECTS = [301, 302, 303, 307, 308];
 
 /** @type {Details} The properties that few responses change. */
-const DEFAULT_DETAILS = { statusText: "", type: "default", url: "", redirected: false, isImmutable: false };
+const DEFAULT_DETAILS = { statusText: undefined, type: "default", url: "", redirected: false, isImmutable: false };
+/** @type {Details} Those of most copies of a fetched response. */
+const OK_DETAILS = { ...DEFAULT_DETAILS, statusText: "OK" };
 /** @type {[string, string]} */
 const JSON_TYPE = ["content-type", "application/json"];
 /** The headers that `TAKE_PARTS` may remove. */
@@ -27,6 +30,8 @@ const TRANSPORT_HEADERS = new Set([...HOP_BY_HOP, "content-length"]);
 let bodyOf;
 /** @type {(response: Response) => Pairs} Returns the response's own list, without creating its `Headers`. */
 export let pairsOfResponse;
+/** @type {(response: Response) => string | undefined} Returns the status text if there is one, which may be empty. */
+export let givenStatusTextOf;
 
 /**
  * Creates a response from valid parts, and takes ownership of them.
@@ -55,16 +60,19 @@ export class Response {
   static {
     bodyOf = (response) => response.#body;
     pairsOfResponse = (response) => response.#pairs;
+    givenStatusTextOf = (response) => response.#details.statusText;
     responseOfParts = (status, pairs, content, statusText) => {
       const response = new Response();
       response.#status = status;
       response.#pairs = pairs;
       if (content !== null) response.#body = new Body(content);
-      if (statusText) response.#details = { ...DEFAULT_DETAILS, statusText };
+      if (statusText !== undefined) response.#details = { ...DEFAULT_DETAILS, statusText };
       return response;
     };
     asFetched = (response, url, redirected) => {
-      response.#details = { statusText: response.#details.statusText, type: "basic", url, redirected, isImmutable: false };
+      const { statusText } = response.#details;
+      if (workerd === undefined) response.#details = { statusText, type: "basic", url, redirected, isImmutable: false };
+      else response.#details = { statusText: statusText ?? workerd.statusTextOf(response.#status), type: "default", url, redirected, isImmutable: true };
       return response;
     };
   }
@@ -79,10 +87,13 @@ export class Response {
       if (body !== null) this.#body = extractBody(body, this.#pairs);
       return;
     }
-    const { headers, status, statusText } = toDictionary(init);
-    if (status !== undefined && status !== 200) this.#status = statusOf(status);
-    if (statusText !== undefined && statusText !== "") this.#details = { ...DEFAULT_DETAILS, statusText: statusTextOf(statusText) };
+    const given = toDictionary(init);
+    const { headers, status } = given;
+    const statusText = #details in given ? given.#details.statusText : given.statusText;
     this.#pairs = headers === undefined ? [] : pairsOfInit(headers);
+    if (status !== undefined && status !== 200) this.#status = statusOf(status);
+    if (statusText === "OK") this.#details = OK_DETAILS;
+    else if (statusText !== undefined) this.#details = { ...DEFAULT_DETAILS, statusText: statusTextOf(statusText) };
     if (body === null) return;
     this.#body = bodyFor(this.#status, body, this.#pairs);
     // The length of another response does not apply to a stream that may have transformed its body.
@@ -110,8 +121,8 @@ export class Response {
 
   /** @param {unknown} url An absolute URL, or a path. There is no base URL to resolve a path against, so it is sent as it is. */
   static redirect(url, status = 302) {
-    const location = /^\/[!-~]*$/.test(`${url}`) ? `${url}` : new URL(`${url}`).href;
     if (!REDIRECTS.includes(Number(status))) throw new RangeError(`${status} is not a redirect status`);
+    const location = !workerd && /^\/[!-~]*$/.test(`${url}`) ? `${url}` : new URL(`${url}`).href;
     const response = responseOfParts(Number(status), [["location", location]], null);
     response.#details = { ...DEFAULT_DETAILS, isImmutable: true };
     return response;
@@ -138,7 +149,7 @@ export class Response {
   }
 
   get statusText() {
-    return this.#details.statusText;
+    return this.#details.statusText ?? "";
   }
 
   get headers() {
@@ -175,8 +186,8 @@ function statusOf(given) {
 /** @param {unknown} given */
 function statusTextOf(given) {
   const text = `${given}`;
-  if (/[^\t -~\x80-\xff]/.test(text)) throw new TypeError("statusText must be Latin-1 without control characters");
-  return text;
+  if (/[^\t -~\x80-\uffff]/.test(text)) throw new TypeError("statusText must not contain control characters");
+  return workerd ? text : toByteString(text);
 }
 
 /**

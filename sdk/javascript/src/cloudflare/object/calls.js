@@ -1,11 +1,14 @@
 // Runs a stub's `fetch` and RPC calls. A thrown error is part of the reply, because a failed call would roll back.
 
+import { firstValue } from "../../header-pairs.js";
 import { report } from "../../mistake.js";
+import { sourceOfContent } from "../../web/content-coding.js";
 import { requestOfParts } from "../../web/request.js";
-import { Response, pairsOfResponse } from "../../web/response.js";
+import { Response, givenStatusTextOf, pairsOfResponse } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
 import { encodeResult, valuesOf } from "../rpc-values.js";
-import { encodeHttpMessage, encodeMessage } from "../wire.js";
+import { encodeThrown } from "../thrown-values.js";
+import { encodeHttpMessage } from "../wire.js";
 import { takeFiniteBody } from "./finite-body.js";
 
 /** @import { Message, Payload, RequestHead } from "../wire.js" */
@@ -16,7 +19,9 @@ const RESERVED = new Set(["alarm", "constructor", "dup", "webSocketClose", "webS
 /** @type {(instance: Instance, head: RequestHead, body: Uint8Array | null) => unknown} */
 export function fetchFrom(instance, { url, method, headers, cf }, body) {
   if (typeof instance.fetch !== "function") throw new Error("Handler does not export a fetch() function.");
-  return instance.fetch(requestOfParts(url, method, headers, body, "manual", cf));
+  // A body that was sent as a stream stays one, so that it has no length when it is forwarded.
+  const content = body !== null && firstValue(headers, "content-length") === undefined ? sourceOfContent(body) : body;
+  return instance.fetch(requestOfParts(url, method, headers, content, "manual", cf));
 }
 
 /** @param {unknown} result */
@@ -27,9 +32,9 @@ export function expectResponse(result) {
 
 /** @param {Response} response */
 function encodeResponse(response) {
-  const { status, statusText } = response;
+  const { status } = response;
   if (status === 101) throw new TypeError('Worker tried to return a WebSocket in a response to a request which did not contain the header "Upgrade: websocket".');
-  const head = { status, statusText, headers: pairsOfResponse(response) };
+  const head = { status, statusText: givenStatusTextOf(response), headers: pairsOfResponse(response) };
   const body = takeFiniteBody(response);
   return body instanceof Promise ? body.then((bytes) => encodeHttpMessage(head, bytes)) : encodeHttpMessage(head, body);
 }
@@ -49,17 +54,6 @@ function invoke(instance, { member, isCall }, args) {
   return value.apply(instance, args);
 }
 
-/** @param {unknown} error */
-function encodeError(error) {
-  try {
-    return encodeMessage({ error });
-  } catch {
-    // One of its properties cannot be cloned.
-    const { name = "Error", message = "the object threw a value that cannot be cloned" } = Object(error);
-    return encodeMessage({ error: Object.assign(new Error(message), { name: String(name) }) });
-  }
-}
-
 /** @type {(session: Session, method: string, message: Message) => Promise<Payload>} */
 export async function answerCall(session, method, { head, body }) {
   const instance = session.readyInstance(head.name) ?? (await session.instance());
@@ -69,6 +63,6 @@ export async function answerCall(session, method, { head, body }) {
     return reply instanceof Promise ? await reply : reply;
   } catch (error) {
     report("uncaught exception", error);
-    return encodeError(error);
+    return encodeThrown(error);
   }
 }

@@ -11,7 +11,8 @@ import * as timers from "../../timers.js";
 import { CRON_TIMER } from "../cron/names.js";
 import { isId, keyOfName } from "../id.js";
 import { ALARM } from "../storage/alarm.js";
-import { decodeMessage, encodeMessage } from "../wire.js";
+import { encodeThrown } from "../thrown-values.js";
+import { decodeMessage } from "../wire.js";
 import { answerCall } from "./calls.js";
 import { Session } from "./session.js";
 import { acceptHeaders, onClose, onConnect, onMessage, socketIdOf } from "./socket-hooks.js";
@@ -101,7 +102,7 @@ export function serveObjects(exported) {
   function onAbort(session, error) {
     resident = undefined;
     // The node would send the body of a socket hook's reply to the client.
-    return session.alarm.takeFailureReply() ?? { headers: NO_HEADERS, body: isStubCall ? encodeMessage({ error }) : NO_BYTES };
+    return session.alarm.takeFailureReply() ?? { headers: NO_HEADERS, body: isStubCall ? encodeThrown(error) : NO_BYTES };
   }
 
   /** @param {import("shardloom:shard/handler@0.1.0").Request} request */

@@ -1,5 +1,9 @@
 // Converts the node's socket hooks to the events of a Durable Object.
 
+/// <reference path="../manifest.d.ts" />
+
+import manifest from "shardloom-cloudflare/manifest";
+
 import { decode } from "#engine";
 
 import { report } from "../../mistake.js";
@@ -93,9 +97,12 @@ export async function onClose(session, invocation) {
   const state = stateOf(socket);
   const close = closeOf(invocation);
   session.sockets.beginClose(socket);
-  state.readyState = state.record.tags && state.readyState === READY_STATES.OPEN ? READY_STATES.CLOSING : READY_STATES.CLOSED;
-  if (state.record.tags) await runHandler(session, "webSocketClose", [socket, close.code, close.reason, close.wasClean]);
-  else dispatch(socket, new CloseEvent("close", close));
+  const isListening = state.record.tags === undefined;
+  if (isListening && close.wasClean && manifest.compatibility.repliesToClose) state.hasSentClose = true;
+  // workerd reports a lost connection to a listener before it changes the state.
+  if (!isListening || close.wasClean) state.readyState = state.hasSentClose ? READY_STATES.CLOSED : READY_STATES.CLOSING;
+  if (isListening) dispatch(socket, new CloseEvent("close", close));
+  else await runHandler(session, "webSocketClose", [socket, close.code, close.reason, close.wasClean]);
   state.readyState = READY_STATES.CLOSED;
   session.sockets.remove(id);
 }

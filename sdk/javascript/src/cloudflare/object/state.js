@@ -1,5 +1,7 @@
 // `DurableObjectState`, the `ctx` of an object.
 
+import { encode } from "#engine";
+
 import { exports } from "../bindings.js";
 import { waitUntil } from "../request-scope.js";
 import { DurableObjectStorage } from "../storage/index.js";
@@ -10,7 +12,8 @@ import { WebSocketRequestResponsePair, stateOf } from "../websocket.js";
 
 /** Cloudflare's limits. */
 const TAGS_MAX = 10;
-const TAG_LENGTH_MAX = 256;
+const TAG_BYTES_MAX = 256;
+const AUTO_RESPONSE_BYTES_MAX = 2048;
 
 const FACETS = unsupportedObject("ctx.facets");
 
@@ -48,9 +51,10 @@ export class DurableObjectState {
     const state = stateOf(socket);
     if (state.isAccepted) throw new Error("Cannot call `acceptWebSocket()` if the WebSocket was already accepted via `accept()`");
     const distinct = [...new Set(tags.map(String))];
-    if (distinct.length > TAGS_MAX) throw new Error(`a Hibernatable WebSocket cannot have more than ${TAGS_MAX} tags`);
-    const long = distinct.find((tag) => tag.length > TAG_LENGTH_MAX);
-    if (long) throw new Error(`"${long}" is longer than the max tag length (${TAG_LENGTH_MAX} characters).`);
+    // workerd counts before it looks at a tag, so nothing may follow the last one, not even a duplicate.
+    if (tags.length > TAGS_MAX && new Set(tags.slice(0, -1).map(String)).size >= TAGS_MAX) throw new Error(`a Hibernatable WebSocket cannot have more than ${TAGS_MAX} tags`);
+    const long = distinct.find((tag) => encode(tag).length > TAG_BYTES_MAX);
+    if (long) throw new Error(`"${long}" is longer than the max tag length (${TAG_BYTES_MAX} characters).`);
     state.accept();
     state.record.tags = distinct;
     this.#session.sockets.addUnbound(socket);
@@ -74,6 +78,9 @@ export class DurableObjectState {
 
   /** @param {WebSocketRequestResponsePair} [pair] */
   setWebSocketAutoResponse(pair) {
+    if (pair && [pair.request, pair.response].some((text) => encode(text).length > AUTO_RESPONSE_BYTES_MAX)) {
+      throw new RangeError(`The request and the response of an auto-response cannot be larger than ${AUTO_RESPONSE_BYTES_MAX} bytes.`);
+    }
     this.#session.sockets.autoResponse = pair;
   }
 
