@@ -3,21 +3,24 @@
 import assert from "node:assert/strict";
 import { resolve } from "node:path";
 import { after, before } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { Nodes } from "../page/nodes.js";
 import { Deployment } from "./deployment.js";
 import { DIFFERENCES } from "./differences.js";
 import { startWorkerd } from "./workerd.js";
 
-const NO_FAULTS = { killOwner() {}, moveShard() {} };
+/** workerd evicts an object after ten idle seconds. */
+const WORKERD_EVICTION_MS = 12_000;
+const WORKERD_FAULTS = { killOwner() {}, moveShard() {}, evictObjects: () => sleep(WORKERD_EVICTION_MS) };
 
 export class Comparison {
   /** Registers the hooks that start and stop both runtimes for the current suite. */
-  constructor(program, nodeFlags = []) {
+  constructor(program, nodeFlags = [], nodeCount = 3) {
     const project = resolve(import.meta.dirname, "programs", program);
     before(async () => {
       this.workerd = await startWorkerd(project);
-      this.cluster = await Nodes.start(3, nodeFlags);
+      this.cluster = await Nodes.start(nodeCount, nodeFlags);
       // A move would make clients reconnect at a random point of a script.
       await this.cluster.command("rebalance", "pause");
       this.deployment = new Deployment(this.cluster, project);
@@ -29,10 +32,10 @@ export class Comparison {
   /**
    * Requires equal transcripts, except for the entries in `differences.js`. Returns the cluster's transcript.
    *
-   * @param {(endpoint: import("./endpoint.js").Endpoint, faults: typeof NO_FAULTS) => Promise<Record<string, unknown>>} script
+   * @param {(endpoint: import("./endpoint.js").Endpoint, faults: typeof WORKERD_FAULTS) => Promise<Record<string, unknown>>} script
    */
   async check(script) {
-    const [expected, actual] = await Promise.all([script(this.workerd.endpoint, NO_FAULTS), this.#runOnCluster(script)]);
+    const [expected, actual] = await Promise.all([script(this.workerd.endpoint, WORKERD_FAULTS), this.#runOnCluster(script)]);
     for (const label of Object.keys(expected).filter((label) => label in DIFFERENCES)) {
       assert.deepEqual({ [label]: expected[label] }, { [label]: DIFFERENCES[label].workerd });
       expected[label] = DIFFERENCES[label].shardloom;

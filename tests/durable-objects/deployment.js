@@ -22,6 +22,11 @@ export class Deployment {
     return this.cluster.command("deploy", this.project);
   }
 
+  /** Deploys a new version, which drops all instances. */
+  evictObjects() {
+    return this.cluster.command("deploy", this.project, "--no-build", "--config", `EVICTED_AT=${Date.now()}`);
+  }
+
   async keyOf(object) {
     return (await this.cluster.command("call", this.workload, object, "--method", "key")).trim();
   }

@@ -11,11 +11,6 @@ export const DIFFERENCES = {
     shardloom: { code: 4403, reason: "members only" },
     reason: "The object's fetch runs in the connect hook, after the node has completed the handshake.",
   },
-  "writes of a failed blockConcurrencyWhile": {
-    workerd: [["key", 1]],
-    shardloom: [],
-    reason: "Only a failed call resets an instance, and a failed call rolls back.",
-  },
   "writes just before abort": {
     workerd: [],
     shardloom: [["unsynced", 1]],
@@ -25,6 +20,16 @@ export const DIFFERENCES = {
     workerd: [1006, 1006, 1006],
     shardloom: [1012, 1012, 1012],
     reason: "An object cannot drop a connection without a close frame.",
+  },
+  "close without a code": {
+    workerd: { code: 1005, reason: "" },
+    shardloom: { code: 1000, reason: "" },
+    reason: "The node's close frames always have a code.",
+  },
+  "reply to a client's close": {
+    workerd: { code: 4001, reason: "from the object" },
+    shardloom: { code: 4000, reason: "from the client" },
+    reason: "The node has answered the close frame before the close handler runs.",
   },
   "multipart names that workerd misreads": {
     workerd: [["a", null], ["a%22", "C:b"]],

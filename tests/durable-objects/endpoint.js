@@ -60,8 +60,12 @@ class Peer {
     this.socket.send(typeof data === "string" || data instanceof Uint8Array ? data : JSON.stringify(data));
   }
 
+  get hasEvent() {
+    return this.#events.length > 0;
+  }
+
   async next() {
-    await until("a WebSocket event", () => this.#events.length > 0, { pollMs: 5 });
+    await until("a WebSocket event", () => this.hasEvent, { pollMs: 5 });
     return this.#events.shift();
   }
 

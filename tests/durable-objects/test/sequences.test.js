@@ -3,16 +3,16 @@
 import { describe, it } from "node:test";
 
 import { Comparison } from "../comparison.js";
-import { generateSequence } from "../sequences.js";
+import { seedsOf } from "../generators/random.js";
+import { generateSequence } from "../generators/storage.js";
 
-const FIRST_SEED = Number(process.env.SHARDLOOM_SEED ?? 0);
-const RUNS = Number(process.env.SHARDLOOM_RUNS ?? 1000);
+const SEEDS = seedsOf(1000);
 
 describe("storage, SQL and alarms", () => {
   const comparison = new Comparison("sequences");
 
-  it(`${RUNS} generated sequences match workerd`, async (test) => {
-    for (let seed = FIRST_SEED; seed < FIRST_SEED + RUNS; seed++) {
+  it(`${SEEDS.length} generated sequences match workerd`, async (test) => {
+    for (const seed of SEEDS) {
       const sequence = generateSequence(seed);
       try {
         await comparison.check(async (endpoint) => ({ calls: await endpoint.json(`/${seed}`, sequence) }));

@@ -1,4 +1,4 @@
-// Interprets the storage operations that `sequences.js` generates.
+// Interprets the storage operations that `generators/storage.js` generates.
 
 import { DurableObject } from "cloudflare:workers";
 

@@ -1,8 +1,7 @@
 // Generates a seeded sequence of calls, each with storage, SQL and alarm operations.
 
-import { createHash } from "node:crypto";
-
-import { VALUES } from "./programs/values.js";
+import { VALUES } from "../programs/values.js";
+import { Random } from "./random.js";
 
 /** The last two sort differently in UTF-8 and UTF-16. */
 const KEYS = ["", "a", "a/1", "a/2", "a\0b", "ab", "B", "10", "9", "%", "é", "\uffff", "😀"];
@@ -28,30 +27,17 @@ const WRITES = [
 /** These change the results of the statements above. `foreign_keys` is absent, because it differs after a write. */
 const PRAGMAS = ["ignore_check_constraints", "reverse_unordered_selects"];
 
-class Generator {
-  #seed;
-  #draws = 0;
-
-  constructor(seed) {
-    this.#seed = seed;
-  }
-
-  #below(limit) {
-    return createHash("sha256").update(`${this.#seed} ${this.#draws++}`).digest().readUInt32BE() % limit;
-  }
-
-  #pick = (choices) => choices[this.#below(choices.length)];
-  #several = (countMax, create) => Array.from({ length: this.#below(countMax + 1) }, create);
-  #key = () => this.#pick(KEYS);
-  #value = () => this.#pick(Object.keys(VALUES));
+class Generator extends Random {
+  #key = () => this.pick(KEYS);
+  #value = () => this.pick(Object.keys(VALUES));
 
   #range() {
-    const options = { start: this.#key(), startAfter: this.#key(), end: this.#key(), prefix: this.#key(), reverse: true, limit: this.#below(5) };
-    return Object.fromEntries(Object.entries(options).filter(() => this.#below(4) === 0));
+    const options = { start: this.#key(), startAfter: this.#key(), end: this.#key(), prefix: this.#key(), reverse: true, limit: this.below(5) };
+    return this.someFields(4, options);
   }
 
   #sql(reader, statement) {
-    return ["sql", reader, statement, ...Array.from(statement.matchAll(/\?/g), () => this.#pick(PARAMETERS))];
+    return ["sql", reader, statement, ...Array.from(statement.matchAll(/\?/g), () => this.pick(PARAMETERS))];
   }
 
   #synchronous(depth) {
@@ -60,10 +46,10 @@ class Generator {
       () => ["kv.put", this.#key(), this.#value()],
       () => ["kv.delete", this.#key()],
       () => ["kv.list", this.#range()],
-      () => this.#sql(this.#pick(["toArray", "one", "raw", "mixed"]), this.#pick(SELECTS)),
-      () => this.#sql("toArray", this.#pick(WRITES)),
-      () => this.#sql("raw", this.#pick(WRITES)),
-      () => this.#sql("toArray", `PRAGMA ${this.#pick(PRAGMAS)}${this.#pick(["", " = ON", "(1)", " = false"])}`),
+      () => this.#sql(this.pick(["toArray", "one", "raw", "mixed"]), this.pick(SELECTS)),
+      () => this.#sql("toArray", this.pick(WRITES)),
+      () => this.#sql("raw", this.pick(WRITES)),
+      () => this.#sql("toArray", `PRAGMA ${this.pick(PRAGMAS)}${this.pick(["", " = ON", "(1)", " = false"])}`),
       () => ["transactionSync", depth < 2 ? this.#block(this.#synchronous(depth + 1), ["throw"]) : []],
     ];
   }
@@ -71,20 +57,20 @@ class Generator {
   #asynchronous(depth) {
     return [
       ...this.#synchronous(depth),
-      () => ["get", this.#pick([this.#key(), this.#several(5, this.#key)])],
+      () => ["get", this.pick([this.#key(), this.several(5, this.#key)])],
       () => ["put", this.#key(), this.#value()],
-      () => ["putMany", this.#several(5, () => [this.#key(), this.#value()])],
-      () => ["delete", this.#pick([this.#key(), this.#several(3, this.#key)])],
+      () => ["putMany", this.several(5, () => [this.#key(), this.#value()])],
+      () => ["delete", this.pick([this.#key(), this.several(3, this.#key)])],
       () => ["list", this.#range()],
       () => ["getAlarm"],
-      () => this.#pick([["setAlarm", FUTURE + this.#below(1000)], ["setAlarm", FUTURE], ["setAlarm", 0], ["deleteAlarm"]]),
+      () => this.pick([["setAlarm", FUTURE + this.below(1000)], ["setAlarm", FUTURE], ["setAlarm", 0], ["deleteAlarm"]]),
       () => ["transaction", depth < 2 ? this.#block(this.#asynchronous(depth + 1), ["throw", "rollback"]) : []],
     ];
   }
 
   #block(operations, endings) {
-    const block = this.#several(8, () => this.#pick(operations)());
-    return this.#below(3) === 0 ? [...block, [this.#pick(endings)]] : block;
+    const block = this.several(8, () => this.pick(operations)());
+    return this.oneIn(3) ? [...block, [this.pick(endings)]] : block;
   }
 
   sequence() {
