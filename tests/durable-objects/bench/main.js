@@ -33,6 +33,7 @@ const CASES = [
   { title: "A form of 20 fields", program: "form", type: "application/x-www-form-urlencoded", body: `${form}` },
   { title: "RPC write", program: "write" },
   { title: "RPC read", program: "read" },
+  { title: "RPC write through another object", program: "relay" },
   { title: "50 SQL rows", program: "rows" },
   { title: "WebSocket echo", program: "socket" },
 ];

@@ -21,6 +21,10 @@ export class Tenant extends DurableObject {
     return (await this.ctx.storage.get("count")) ?? 0;
   }
 
+  relay(name) {
+    return this.env.Tenant.getByName(`${name}-inner`).add();
+  }
+
   rows() {
     const { sql } = this.ctx.storage;
     if (!this.hasRows) {
@@ -58,6 +62,7 @@ const PROGRAMS = {
   form: async (request) => Response.json(Object.fromEntries(await request.formData())),
   write: async (_, tenant) => Response.json(await tenant().add()),
   read: async (_, tenant) => Response.json(await tenant().peek()),
+  relay: async (request, tenant) => Response.json(await tenant().relay(new URL(request.url).pathname)),
   rows: async (_, tenant) => Response.json(await tenant().rows()),
   socket: (request, tenant) => tenant().fetch(request),
 };
