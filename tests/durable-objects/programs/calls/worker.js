@@ -1,5 +1,7 @@
 // Objects that call each other. `/CLASS/NAME/METHOD` calls a method with the arguments in the body.
 
+/* global WebSocketPair */
+
 import { DurableObject } from "cloudflare:workers";
 
 export class Log extends DurableObject {
