@@ -107,6 +107,19 @@ test("a queue that keeps growing sheds calls, and runs the others in order", asy
   assert.equal((await site.call("busy", "stuck", "add")).text, `${counts.length + 1}`);
 });
 
+test("a gateway whose own handler cannot keep up sheds requests", async () => {
+  const before = await refusals("queue_age");
+  const requests = [];
+  await until("a request to be shed", async () => {
+    requests.push(site.worker.request("/render?with=800000"), site.worker.request("/render?with=800000"));
+    return (await refusals("queue_age")) > before;
+  }, { pollMs: 20 });
+  await expectQuietCall();
+  const refused = (await Promise.all(requests)).filter(({ status }) => status !== 200);
+  assert.ok(refused.length > 0 && refused.length < requests.length);
+  for (const { status, text } of refused) assert.deepEqual([status, JSON.parse(text).executed], [503, "no"], text);
+});
+
 test("slow readers of a gateway and of a class stop no other workload", async () => {
   const before = await refusals("calls_in_flight_bytes_max");
   const sockets = [];

@@ -431,7 +431,7 @@ async fn check_compatibility(
         // Compilers of some languages import it whatever the program does.
         (Some(import), true) if !spec.is_gateway() => notes.push(format!(
             "{name} imports `{import}` but has no HTTP grant, so its outgoing requests will be denied. Add \
-             --grant http:HOST for each host that it needs to reach"
+             http:HOST to `grants` in shardloom.toml, or to --grant, for each host that it needs to reach"
         )),
         // A build drops the import as soon as the program no longer uses it.
         (None, false) => notes
