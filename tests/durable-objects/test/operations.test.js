@@ -126,11 +126,12 @@ describe("operating Durable Objects", () => {
     assert.deepEqual(await run("edited", ["get", "price"]), ["number 1.5"]);
   });
 
-  it("reads what the program's own SQL has written to the table of values", async () => {
+  it("does not let the program's own SQL edit a value", async () => {
     const sql = (statement) => ["sql", "toArray", statement];
     const get = ["get", "price"];
     const results = await run("own SQL", ["put", "price", "number"], get, sql("UPDATE _cf_KV SET value = '7'; SELECT 1"), get);
-    assert.deepEqual([results[1], results[3]], ["number 1.5", "number 7"]);
+    assert.match(`${results[2]}`, /not authorized: SQLITE_AUTH/);
+    assert.deepEqual([results[1], results[3]], ["number 1.5", "number 1.5"]);
   });
 
   it("restores values and the alarm from a backup after deleteAll", async () => {
