@@ -3,6 +3,7 @@
 //! Rows are changed by the same functions that a node uses, but the test controls the timing. The clock is
 //! paused until the test asks for the next timer, and messages wait until it asks for the next message.
 
+mod application;
 #[cfg(test)]
 mod tests;
 
@@ -219,6 +220,11 @@ impl TestHost {
         let database = sql_pages::key_space().key(&[]);
         rows.retain(|(row, _)| !row.starts_with(&database));
         Ok(rows)
+    }
+
+    /// Returns the keys of the objects that have values, in order, as a node lists them.
+    pub fn objects(&self) -> BTreeSet<&str> {
+        self.rows.0.keys().filter_map(|row| crate::object::object_of(row)).collect()
     }
 
     /// Iterates over the key, number and row of each pending message.

@@ -1,9 +1,6 @@
 // `fetch` in tests, where other hosts answer what the test says. `cluster.test.js` has it on a cluster.
 
 import assert from "node:assert/strict";
-import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
-import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { beforeEach, test } from "node:test";
 import { gzipSync } from "node:zlib";
 
@@ -57,18 +54,24 @@ test("a host without a grant gets nothing, and the error names the grant", async
   assert.equal((await sent(API)).status, 200);
 });
 
-test("the grants of the project count where the test names none", async () => {
-  const [before, project] = [process.cwd(), mkdtempSync(join(tmpdir(), "shardloom-"))];
-  writeFileSync(join(project, "shardloom.toml"), `[deploy]\r\n# grants = ["http:a.example"]\r\ngrants = [\r\n  # "http:a.example",\r\n  'http:B.example',\r\n]\r\n`);
-  process.chdir(project);
-  try {
-    world.answers("http://b.example");
-    assert.match(await sent("http://a.example"), /--grant http:a.example/);
-    assert.equal((await sent("http://b.example")).status, 200);
-  } finally {
-    process.chdir(before);
-    rmSync(project, { recursive: true });
+test("wildcard grants cover only public hosts, also after a redirect", async () => {
+  world.answers(API);
+  for (const grant of ["http:public", "http:public:443", "http:*.example.com", "http:*.COM.:443"]) {
+    world.grants = [grant];
+    assert.equal((await sent(API)).status, 200, grant);
   }
+  for (const grant of ["http:public.", "http:public:80", "http:*.api.example.com", "http:*.ample.com"]) {
+    world.grants = [grant];
+    assert.match(await sent(API), /HTTP-request-denied.*http:public/, grant);
+  }
+  world.grants = ["http:public"];
+  for (const host of ["localhost.", "a.localhost", "0x7f.1", "10.0.0.1", "[::1]", "[::ffff:10.0.0.1]", "[64:ff9b::127.0.0.1]", "[2002:7f00:1::]"]) {
+    world.answers(API, { status: 307, headers: { location: `http://${host}/` } });
+    assert.match(await sent(API), /destination-IP-prohibited.*http:public/, host);
+  }
+  world.grants = ["http:public", "http:localhost:8025"];
+  world.answers("http://localhost:8025/");
+  assert.equal((await sent("http://localhost:8025/")).status, 200);
 });
 
 test("a redirect keeps the body or drops it as its status says, and tells another host no token", async () => {

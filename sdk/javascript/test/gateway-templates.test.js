@@ -23,6 +23,8 @@ function followGuide(project) {
   const [likes, callRoute, feedRoute, , routeTest] = Array.from(guide.matchAll(/```(?:ts|typescript)\n([^]*?)```/g), ([, source]) => source);
   mkdirSync(join(project, "likes"));
   writeFileSync(join(project, "likes/handler.ts"), likes);
+  const manifest = join(project, "shardloom.toml");
+  writeFileSync(manifest, readFileSync(manifest, "utf8").replace("workloads = [", 'workloads = ["likes", '));
   appendFileSync(join(project, "handler.ts"), callRoute + feedRoute);
   appendFileSync(join(project, "handler.test.ts"), routeTest);
 }

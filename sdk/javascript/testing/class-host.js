@@ -25,11 +25,27 @@ const FAILURES = { invalid: Invalid, "not-found": NotFound, conflict: Conflict, 
 /** @typedef {ReturnType<typeof handlerFor>} Instance */
 
 /**
+ * @typedef {object} RunningCall
+ * @property {import("./clock.js").Clock} clock
+ * @property {() => () => void} suspend Removes the call's globals, and returns a function that restores them.
+ * @property {Promise<unknown>} [innerCalls] Resolves after a gateway's last call to an object.
+ * @property {import("./questions.js").Attempts} [attempts]
+ * @property {boolean} [isAsked]
+ * @property {boolean} [dropsInstance]
+ * @property {() => void} [onCommit]
+ */
+
+/**
  * The parts of `world` that classes need.
  *
  * @typedef {object} WorldInternals
  * @property {ClassHost} classes
- * @property {{ isAsked?: boolean, dropsInstance?: boolean, onCommit?: () => void, clock: import("./clock.js").Clock }} underWay
+ * @property {import("./application.js").Member} member Only a workload of an application has it.
+ * @property {RunningCall} underWay
+ * @property {Record<string, string>} config
+ * @property {{ workload: string }} place
+ * @property {() => import("./world.js").Message[]} messages
+ * @property {(handler: unknown, request: object) => Promise<import("./gateway-client.js").GatewayResponse>} respond
  * @property {() => number} now
  * @property {(key: string) => { name: string }[]} timers
  * @property {(key: string, statement: string, ...parameters: unknown[]) => object[]} sql
@@ -48,6 +64,10 @@ export class ClassHost {
   #residents = new Map();
   /** @type {Set<import("./socket.js").TestSocket>} The sockets whose close hook has not run. */
   sockets = new Set();
+  /** @type {Set<import("./feed.js").TestFeed>} */
+  feeds = new Set();
+  /** @type {Instance | undefined} A shard handler that runs instead of a class. */
+  #handler;
   /** @type {Set<string>} The keys whose sockets must be authorized again. */
   rechecks = new Set();
   /** Resident workflows replay in tests, because a node may do so at any time. The SDK's own tests turn that off. */
@@ -56,6 +76,27 @@ export class ClassHost {
   /** @param {WorldInternals} world */
   constructor(world) {
     this.#world = world;
+  }
+
+  get deployedClass() {
+    return this.#version?.definition.Class;
+  }
+
+  /** @param {string} method */
+  isInternal(method) {
+    return this.#version?.definition.settings.host_only.includes(method) ?? false;
+  }
+
+  /** @param {import("./feed.js").TestFeed} feed */
+  subscribe(feed) {
+    // Its state includes the earlier events.
+    this.#world.hear();
+    this.feeds.add(feed);
+  }
+
+  /** @param {Instance} handler */
+  serve(handler) {
+    this.#handler = handler;
   }
 
   /**
@@ -67,7 +108,8 @@ export class ClassHost {
     if (this.#version?.definition.Class === Class) return this.#version.definition;
     const definition = definitionOf(Class);
     ask("declare", JSON.stringify(definition.settings));
-    const timeout = millisecondsOf(projectTimeout(testDirectory()) ?? definition.settings.timeout_ms ?? 0, "timeout in shardloom.toml");
+    const { member } = this.#world;
+    const timeout = millisecondsOf((member ? member.timeoutMs : projectTimeout(testDirectory())) ?? definition.settings.timeout_ms ?? 0, "timeout in shardloom.toml");
     this.#version = { definition, pooled: handlerFor(definition), waitMs: Math.max(timeout, WAIT_MS_MIN) };
     this.#residents.clear();
     return definition;
@@ -107,6 +149,7 @@ export class ClassHost {
    * @param {Request} request
    */
   handle(request) {
+    if (this.#handler !== undefined) return this.#handler.handle(request);
     if (this.#version === undefined) throw new Error("no class is deployed");
     const { definition, pooled, waitMs } = this.#version;
     const { underWay } = this.#world;
@@ -155,7 +198,7 @@ export class ClassHost {
     return word === "begin" ? this.run(request, begin) : this.run({ ...request, headers: [...request.headers, QUERY_HEADER] }, begin, true);
   }
 
-  /** Delivers committed frames, repeats authorizations, and runs the close hooks of closed sockets. */
+  /** Delivers committed frames and events, repeats authorizations, and runs the close hooks of closed sockets. */
   async settle() {
     for (let hasChanged = this.sockets.size > 0; hasChanged; ) {
       this.#world.hear();
@@ -164,6 +207,8 @@ export class ClassHost {
       hasChanged = false;
       for (const socket of this.sockets) if (await socket.settle(rechecks)) hasChanged = true;
     }
+    if (this.feeds.size > 0) this.#world.hear();
+    for (const feed of this.feeds) await feed.settle();
   }
 }
 

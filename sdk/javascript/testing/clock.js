@@ -16,6 +16,7 @@ export class Clock {
   #expire = () => {};
   /** @type {Promise<never> | undefined} */
   #expiry;
+  #pauses = 0;
 
   /** Rejects when the call has waited for too long. */
   get expiry() {
@@ -42,7 +43,17 @@ export class Clock {
     return Object.assign(promise, { cancel });
   }
 
+  /** Stops the clock while the call waits for another workload. Returns a function that resumes it. */
+  pause() {
+    this.#pauses++;
+    return () => {
+      this.#pauses--;
+      for (let count = this.#waits.size; count > 0; count--) setImmediate(() => this.#advance());
+    };
+  }
+
   #advance() {
+    if (this.#pauses > 0) return;
     const [next] = [...this.#waits].sort((one, other) => one.due - other.due);
     if (next === undefined) return;
     if (next.due > this.limit) {

@@ -3,6 +3,7 @@
 
 import { GLOBALS } from "../bin/globals.js";
 import { loadAsBuilt, resolveAsBuilt } from "./as-built.js";
+import { loadInstance, resolveInstance } from "./module-instances.js";
 
 const NAMES = {
   "shardloom:shard/store@0.1.0": ["store", ["get", "set", "delete", "scan"]],
@@ -42,7 +43,7 @@ export async function resolve(specifier, context, next) {
   if (specifier === "shardloom:shard/sql@0.1.0") return { url: new URL("./sql.js", import.meta.url).href, shortCircuit: true };
   if (/^@shardloom\/guest(\/|$)/.test(specifier)) return next(specifier, { ...context, parentURL: import.meta.url });
   if (Object.hasOwn(NAMES, specifier) || specifier === ALL_GLOBALS) return { url: specifier, shortCircuit: true };
-  return resolveAsBuilt(specifier, context, next);
+  return resolveInstance(specifier, context, (name, own) => resolveAsBuilt(name, own, next));
 }
 
 export async function load(url, context, next) {
@@ -50,7 +51,7 @@ export async function load(url, context, next) {
     const lines = GLOBALS.filter(({ ofNode }) => !ofNode).map(({ path, names }) => `export { ${names} } from "${new URL(`../src/${path}`, import.meta.url)}";`);
     return { format: "module", source: lines.join("\n"), shortCircuit: true };
   }
-  if (!Object.hasOwn(NAMES, url)) return loadAsBuilt(url, context, next);
+  if (!Object.hasOwn(NAMES, url)) return loadInstance(url, context, (file) => loadAsBuilt(file, context, next));
   const [part, functions] = NAMES[url];
   const lines = functions.map(
     (name) => `const _${name} = wrapFunction((...args) => current.world.${part}.${name}(...args)); export { _${name} as ${name} };`,

@@ -1,18 +1,14 @@
 // Other hosts in memory, which answer as a test says: what `world.js` has of `wasi:http/client`.
 
-import { existsSync } from "node:fs";
-import { dirname, join } from "node:path";
-import { fileURLToPath } from "node:url";
-
 import { decode } from "#engine";
 
-import { readTextFile } from "../bin/text-files.js";
 import { bytesOf } from "../src/bytes.js";
+import { context } from "../src/context.js";
+import { MissingMock } from "./failures.js";
 import { Response, failing, outgoing } from "./http.js";
+import { denialOf } from "./http-grants.js";
 import { INNER_HOST, innerResponse } from "./inner-calls.js";
-import { testDirectory } from "./project.js";
-
-const SDK = fileURLToPath(new URL("..", import.meta.url));
+import { ask, text } from "./pipe.js";
 
 export class Hosts {
   fetched = [];
@@ -25,7 +21,29 @@ export class Hosts {
   }
 
   answers(url, answer) {
-    this.#answers.set(new URL(url).href, mockResponse(answer));
+    const pattern = new URL(url).href;
+    // The latest mock that matches applies.
+    this.#answers.delete(pattern);
+    this.#answers.set(pattern, typeof answer === "function" ? answer : mockResponse(answer));
+  }
+
+  #answerTo(request) {
+    const { url } = request;
+    const [, answer] = [...this.#answers].findLast(([pattern]) => pattern === url || (pattern.endsWith("*") && url.startsWith(pattern.slice(0, -1)))) ?? [];
+    const frame = context.current;
+    // The function is test code, and gets the globals of Node.js.
+    context.current = {};
+    try {
+      if (answer === undefined) throw new MissingMock(`no mock response for ${url}: add ${this.#workloads.owner}.answers("${url}", { body: ... })`);
+      if (typeof answer !== "function") return answer;
+      const result = answer(request) ?? {};
+      if (typeof result.then === "function") throw new MissingMock(`the mock for ${url} returned a promise: remove async, and use \`delay\` for a slow response`);
+      return mockResponse(result);
+    } catch (error) {
+      throw (this.#unanswered = error);
+    } finally {
+      context.current = frame;
+    }
   }
 
   /** As the interface has it. Without `grants` those of the project count, and outside of a project all is granted. */
@@ -42,16 +60,14 @@ export class Hosts {
     const { method, scheme, authority, target } = request.asked;
     const url = new URL(`${scheme}://${authority}${target}`);
     const isInner = url.host === INNER_HOST;
-    if (!isInner && (grants ?? projectGrants())?.some((grant) => allows(grant, url)) === false) throw failing("HTTP-request-denied");
+    const denial = isInner ? undefined : denialOf(url, grants ?? projectGrants());
+    if (denial !== undefined) throw failing(denial);
     const { headers, body } = await outgoing(request);
     // A deploy derives the `invoke:` grants, so the project's list does not have them.
-    const inner = isInner && innerResponse({ url, headers, body }, this.#workloads, grants);
+    const inner = isInner && (await innerResponse({ method, url, headers, body }, this.#workloads, grants));
     if (inner) return Response.answered(mockResponse(inner));
     this.fetched.push({ method, url: url.href, headers, body, text: decode(body) });
-    const answer = this.#answers.get(url.href);
-    if (answer === undefined) {
-      throw (this.#unanswered = new Error(`no mock response for ${url.href}: add world.answers("${url.href}", { body: ... })`));
-    }
+    const answer = this.#answerTo(this.fetched.at(-1));
     const pause = () => answer.delay > 0 && clock.waitFor(BigInt(Math.round(answer.delay * 1e6)));
     async function* chunks() {
       for (const [index, chunk] of answer.chunks.entries()) {
@@ -79,22 +95,8 @@ function mockResponse({ status = 200, headers = {}, json, body = JSON.stringify(
   return { status, headers: [...pairs, ...type], chunks, error, delay };
 }
 
-function allows(grant, { hostname, port, protocol }) {
-  const host = `http:${hostname.replace(/\.$/, "")}`;
-  return [host, `${host}:${port || (protocol === "https:" ? 443 : 80)}`].includes(grant.toLowerCase().replace(/\.(?=:|$)/, ""));
-}
-
-/** The grants of the shardloom.toml that `shardloom test-host` goes by, which has checked the file. */
+/** The grants of the running workload, or undefined outside of a project. */
 function projectGrants() {
-  const text = [testDirectory(), SDK].map(projectAbove).find((found) => found !== undefined);
-  if (text === undefined) return undefined;
-  const plain = text.replace(/("(?:[^"\\\n]|\\.)*"|'[^'\n]*')|#.*/g, "$1");
-  const [, list = ""] = /\bgrants["']?\s*=\s*\[((?:"[^"]*"|'[^']*'|[\s,])*)\]/.exec(plain) ?? [];
-  return Array.from(list.matchAll(/["'](.*?)["']/g), ([, grant]) => grant);
-}
-
-function projectAbove(directory) {
-  const path = join(directory, "shardloom.toml");
-  if (!existsSync(path)) return dirname(directory) === directory ? undefined : projectAbove(dirname(directory));
-  return readTextFile(path);
+  const [isInProject, ...grants] = ask("grants").map(text);
+  return isInProject === "true" ? grants : undefined;
 }

@@ -2,11 +2,14 @@
 
 import type { AnyDurable, EventsOf, Frame, MethodName } from "../src/index.js";
 import type { SqlParameter, SqlRow } from "../src/sql/types.js";
+import type { Timer } from "../src/timers.js";
 
 export interface ClientOptions {
   /** The value of `this.caller`, such as `token:shop` or `jwt:ada`. The client is anonymous by default. */
   caller?: string;
   headers?: Record<string, string> | [string, string][];
+  /** The value of `this.sender` in calls through `$internal`. The default is the object itself. */
+  sender?: { workload: string; key: string };
 }
 
 export interface ConnectOptions extends ClientOptions {
@@ -31,10 +34,16 @@ export interface TestSocket {
 
 export type TestEvent<Events> = { [Name in keyof Events]: { name: Name; data: Events[Name]; ephemeral?: true } }[keyof Events];
 
-/** An object as a client sees it. Methods reject with the error that the class threw. */
-export type TestObject<T extends AnyDurable> = {
+type TestMethods<T extends AnyDurable> = {
   [Name in MethodName<T>]: T[Name] extends (...args: infer Args) => infer Result ? (...args: Args) => Promise<Awaited<Result>> : never;
-} & {
+};
+
+/** An object as a client sees it. Methods reject with the error that the class threw. */
+export type TestObject<T extends AnyDurable> = TestMethods<T> & {
+  /** Calls methods as a message does: `@internal` ones are allowed, and `authorize` does not run. Returns their results. */
+  readonly $internal: TestMethods<T>;
+  /** Returns the object's timers. */
+  $timers(): Timer[];
   /** Opens a WebSocket. Rejects if `authorize` or `onConnect` does. */
   $connect(options?: ConnectOptions): Promise<TestSocket>;
   /** Returns the object's events since the last read, including ephemeral ones. */

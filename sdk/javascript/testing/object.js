@@ -6,6 +6,7 @@ import { checkSignal, encodeArguments, parseOptional } from "../src/class/encodi
 import { headerPairs } from "../src/header-pairs.js";
 import { wellFormed } from "./well-formed.js";
 import { definitionOf } from "./class-host.js";
+import { within } from "./current.js";
 import { ask, rows, text } from "./pipe.js";
 import { TestSocket } from "./socket.js";
 
@@ -54,12 +55,18 @@ export function testObject(world, Class, key, options) {
       }
     });
 
-  /** @type {(method: string, values: unknown[]) => Promise<unknown>} */
-  async function call(method, values) {
+  /** Returns the headers of a message. By default, the object has sent it to itself. */
+  function messageHeaders() {
+    const { workload, key: sender } = options.sender ?? { workload: world.place.workload, key };
+    return /** @type {[string, string][]} */ ([["shardloom-from", `message ${workload} ${encodeURIComponent(sender)}`]]);
+  }
+
+  /** @type {(method: string, values: unknown[], isInternal: boolean) => Promise<unknown>} */
+  async function call(method, values, isInternal) {
     if (isWorkflow) checkSignal(method, values);
-    const request = wellFormed({ key, method, headers: headersOf(options), body: encode(encodeArguments(values, method)) });
+    const request = wellFormed({ key, method, headers: isInternal ? messageHeaders() : headersOf(options), body: encode(encodeArguments(values, method)) });
     return inTurn(async () => {
-      if (settings.interrupting.includes(method)) {
+      if (!isInternal && settings.interrupting.includes(method)) {
         await world.classes.start("question", { ...request, headers: [...request.headers, ["shardloom-interrupt", "check"]] });
       }
       return parseOptional((await world.classes.start("begin", request)).body);
@@ -101,11 +108,26 @@ export function testObject(world, Class, key, options) {
       return world.sql(key, statement, ...parameters);
     },
 
+    $timers: () => world.timers(key),
+
     $evict: () => world.classes.evict(key),
   };
-  return new Proxy(controls, {
+  const internal = stubOf({}, (name, values) => call(name, values, true));
+  return stubOf({ $internal: internal }, (name, values) => {
+    return Object.hasOwn(controls, name) ? within(world, () => Reflect.get(controls, name)(...values)) : call(name, values, false);
+  });
+}
+
+/**
+ * Returns an object with these properties, on which any other name is a method.
+ *
+ * @param {object} properties
+ * @param {(name: string, values: unknown[]) => unknown} call
+ */
+function stubOf(properties, call) {
+  return new Proxy(properties, {
     get(_, name) {
-      if (typeof name !== "string" || name === "then" || Object.hasOwn(controls, name)) return Reflect.get(controls, name);
+      if (typeof name !== "string" || name === "then" || Object.hasOwn(properties, name)) return Reflect.get(properties, name);
       return (/** @type {unknown[]} */ ...values) => call(name, values);
     },
   });

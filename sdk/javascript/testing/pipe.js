@@ -5,7 +5,8 @@ import { existsSync, readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 import { MessageChannel, Worker, receiveMessageOnPort } from "node:worker_threads";
 
-import { testDirectory } from "./project.js";
+import { current } from "./current.js";
+import { testFileDirectory } from "./project.js";
 
 const SDK = fileURLToPath(new URL("..", import.meta.url));
 /** Milliseconds that an answer is waited for. One takes less than a millisecond, so only a process that hangs meets this. */
@@ -33,7 +34,7 @@ function program() {
 const { port1: port, port2 } = new MessageChannel();
 /** Counts the answers. */
 const answered = new Int32Array(new SharedArrayBuffer(4));
-const workerData = { program: program(), near: SDK, cwd: testDirectory(), port: port2, answered };
+const workerData = { program: program(), near: SDK, cwd: testFileDirectory(), port: port2, answered };
 new Worker(new URL("./pipe-worker.js", import.meta.url), { workerData, transferList: [port2], execArgv: [] }).unref();
 
 const hex = (value) => (value == null ? "-" : Buffer.from(value instanceof Uint8Array ? value : String(value)).toString("hex"));
@@ -41,8 +42,18 @@ const hex = (value) => (value == null ? "-" : Buffer.from(value instanceof Uint8
 /** A value of an answer as text. */
 export const text = (value) => Buffer.from(value).toString();
 
-/** Sends a line, and gives the values of the answer. */
+/** The workload that the test host's commands apply to. */
+let selected = 0;
+
+/** Sends a command for the running workload, and gives the values of the answer. */
 export function ask(word, ...values) {
+  const index = current.world?.member?.index ?? 0;
+  if (index !== selected) exchange("select", [index]);
+  selected = index;
+  return exchange(word, values);
+}
+
+function exchange(word, values) {
   const before = Atomics.load(answered, 0);
   port.postMessage([word, ...values.map(hex)].join(" "));
   // The wake-up for the answer before may come late.

@@ -7,10 +7,16 @@ import { dirname, join, resolve, sep } from "node:path";
 
 import { readTextFile } from "../bin/text-files.js";
 
+/** Returns the test file's directory if it is inside the working directory, and otherwise the working directory. */
+export function testFileDirectory() {
+  const [root, directory] = [process.cwd(), dirname(resolve(process.argv[1] ?? "."))];
+  return directory.startsWith(root + sep) ? directory : root;
+}
+
 /** Returns the directory whose settings apply: the working directory, or a project inside it that contains the test file. */
 export function testDirectory() {
   const root = process.cwd();
-  for (let directory = dirname(resolve(process.argv[1] ?? ".")); directory.startsWith(root + sep); directory = dirname(directory)) {
+  for (let directory = testFileDirectory(); directory.startsWith(root + sep); directory = dirname(directory)) {
     if (existsSync(join(directory, "shardloom.toml"))) return directory;
   }
   return root;

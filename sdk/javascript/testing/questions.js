@@ -3,6 +3,7 @@
 import { decode } from "#engine";
 
 import { bytesOf } from "../src/bytes.js";
+import { MissingMock } from "./failures.js";
 
 /** Bytes of an answer, as on a node. */
 const ANSWER_BYTES_MAX = 1 << 20;
@@ -14,7 +15,13 @@ const ERRORS = ["invalid", "refused", "declined", "failed"];
 export class Workloads {
   asked = [];
   #answers = new Map();
+  #keys = new Map();
   #unanswered;
+
+  /** `owner` is the name under which a test adds mocks. */
+  constructor(owner = "world") {
+    this.owner = owner;
+  }
 
   answers(workload, key, method, answer) {
     const isError = answer?.error !== undefined;
@@ -28,7 +35,17 @@ export class Workloads {
     const answer = this.#answers.get(JSON.stringify([workload, key, method]));
     if (answer !== undefined) return answer;
     const words = [workload, key, method].map((word) => JSON.stringify(word)).join(", ");
-    throw (this.#unanswered = new Error(`no mock reply for the ${"subject" in request ? "call" : "query"} to ${workload}: add world.answersOf(${words}, "...")`));
+    throw (this.#unanswered = new MissingMock(`no mock reply for the ${"subject" in request ? "call" : "query"} to ${workload}: add ${this.owner}.answersOf(${words}, "...")`));
+  }
+
+  setKeys(workload, keys) {
+    this.#keys.set(workload, [...new Set(keys)]);
+  }
+
+  keysOf(workload) {
+    const keys = this.#keys.get(workload);
+    if (keys !== undefined) return keys;
+    throw (this.#unanswered = new MissingMock(`no mock keys for ${workload}: add ${this.owner}.keysOf(${JSON.stringify(workload)}, [...])`));
   }
 
   /** Gives the error of a question that had no answer, once: the handler may have caught it. */
@@ -111,6 +128,6 @@ export class Attempts {
   }
 }
 
-function nameOf({ key, method, body }) {
-  return JSON.stringify([key, method, Buffer.from(body).toString("hex")]);
+function nameOf({ receiver, key, method, body }) {
+  return JSON.stringify([receiver?.member.index, key, method, Buffer.from(body).toString("hex")]);
 }

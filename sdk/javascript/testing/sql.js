@@ -15,8 +15,8 @@ import { Declined, ask, text } from "./pipe.js";
 
 /** @type {Migration[]} The list that the handler has set. Its modules, unlike the test host, outlive `world.reset()`. */
 let handlerMigrations = [];
-/** @type {Migration[] | undefined} The list that the test host has. */
-let hostMigrations;
+/** @type {Map<number | undefined, Migration[]>} The list that the test host has for each workload. */
+const hostMigrations = new Map();
 
 /** @param {SqlValue} value */
 function encoded({ tag, val }) {
@@ -45,8 +45,9 @@ function decoded(bytes) {
  * @returns {import("shardloom:shard/sql@0.1.0").ResultSet}
  */
 function run(migrations, { statement, values, names }) {
-  if (hostMigrations !== migrations) ask("sql-migrations", ...migrations.flatMap(({ name, script }) => [name, script]));
-  hostMigrations = migrations;
+  const workload = current.world?.member?.index;
+  if (hostMigrations.get(workload) !== migrations) ask("sql-migrations", ...migrations.flatMap(({ name, script }) => [name, script]));
+  hostMigrations.set(workload, migrations);
   let response;
   try {
     response = /** @type {Uint8Array[]} */ (ask("sql", statement, names.length, ...names, ...values.map(encoded)));
@@ -89,7 +90,7 @@ export function inTransaction() {
 
 /** Notes that the test host has been reset. */
 export function forgetHostMigrations() {
-  hostMigrations = undefined;
+  hostMigrations.clear();
 }
 
 /**

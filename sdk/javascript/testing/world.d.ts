@@ -3,8 +3,11 @@ import type { AnyDurable, AsyncHandler, Duration, Handler } from "../src/index.j
 import type { AskError } from "../src/questions.js";
 import type { SqlParameter, SqlRow } from "../src/sql/types.js";
 import type { Timer } from "../src/timers.js";
+import type { ApplicationOptions, TestApplication } from "./application-types.js";
 import type { ClientOptions, TestObject } from "./object-types.js";
 
+export type { Duration };
+export type * from "./application-types.js";
 export type { ClientOptions, ConnectOptions, TestEvent, TestObject, TestSocket } from "./object-types.js";
 
 type HeaderList = Record<string, string> | [string, string][];
@@ -101,6 +104,8 @@ export const world: {
   values(): { bucket: string | undefined; key: string; value: Uint8Array }[];
   /** Runs a statement on an object's database, commits it, and returns its rows. It applies no migrations. */
   sql<Row extends object = SqlRow>(key: string, statement: string, ...parameters: SqlParameter[]): Row[];
+  /** Loads the gateway and its classes from shardloom.toml, with empty state. It replaces the previous application. */
+  application(options?: ApplicationOptions): Promise<TestApplication>;
   /** Returns a stub for one object of a class. Using another class afterwards is like deploying a new version. */
   object<T extends AnyDurable>(Class: new () => T, key: string, options?: ClientOptions): TestObject<T>;
   /** Makes one call as the host does: all of its writes are kept, or none. A Refusal is thrown. */
@@ -157,8 +162,8 @@ export const world: {
    * other messages for its key wait.
    */
   deliver(): Promise<(Reply | Refusal | Response)[]>;
-  /** Says what an address answers to `fetch`, by any method, until it is said again. A request to any other one fails the test. */
-  answers(url: string, answer?: Answer): void;
+  /** Says what an address answers to `fetch`, by any method, until it is said again. A final `*` matches any rest. A request to any other one fails the test. */
+  answers(url: string, answer?: Answer | ((request: Fetched) => Answer | void)): void;
   /** The requests that other hosts have got, in order. */
   fetched(): Fetched[];
   /**
@@ -166,6 +171,8 @@ export const world: {
    * The handler itself answers those to its own. This also supplies the replies to a gateway's calls, where `code` selects the error of a class that has declined.
    */
   answersOf(workload: string, key: string, method: string, answer: Bytes | { error: AskError["code"]; words?: string; code?: "invalid" | "not-found" | "conflict" | "failed" }): void;
+  /** Sets the keys that a gateway's `listKeys` finds in another workload. Listing any other workload fails the test. */
+  keysOf(workload: string, keys: Iterable<string>): void;
   /** The questions that other workloads have got, in order. */
   asked(): Asked[];
   /** What calls have published, hinted and rechecked since the last `told`, in order. */

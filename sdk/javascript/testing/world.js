@@ -16,10 +16,11 @@ import { headerPairs } from "../src/header-pairs.js";
 import { RequestQueue } from "../src/request-queue.js";
 import { ROLLBACK_HEADER } from "../src/http-error.js";
 import { wellFormed, wrapHandler, wrapResource } from "./well-formed.js";
+import { Application } from "./application.js";
 import { Bucket, CLOSED } from "./buckets.js";
 import { ClassHost, QUERY_HEADER } from "./class-host.js";
 import { Clock } from "./clock.js";
-import { current } from "./current.js";
+import { current, enter, within } from "./current.js";
 import { asGuest } from "./guest.js";
 import { Hosts } from "./hosts.js";
 import { invokeMock } from "./inner-calls.js";
@@ -41,8 +42,10 @@ const REFUSALS = ["invalid", "not-found", "conflict", "failed"];
 for (const resource of [Bucket, Fields, Request]) wrapResource(resource);
 
 class World {
-  constructor() {
-    this.reset();
+  /** `member` makes it the host of one workload of an application. */
+  constructor(member) {
+    this.member = member;
+    within(this, () => this.reset());
     this.store = {
       get: (key) => ask("get", null, key)[0],
       set: (key, value) => void this.write("set", null, key, value),
@@ -100,7 +103,12 @@ class World {
     this.tellingBytes = publishing("-binary");
     this.waiting = { waitFor: (nanoseconds) => this.underWay.clock.waitFor(nanoseconds) };
     this.info = { current: () => ({ ...this.place }) };
-    this.logging = { log: (level, context, message) => void this.logged.push({ level, context, message }) };
+    this.logging = {
+      log: (level, context, message) => {
+        this.logged.push({ level, context, message });
+        if (level === "error") member?.application.failures.addLogged(this, this.underWay?.key ?? "", message);
+      },
+    };
     this.keyvalue = {
       open: (name) => new Bucket(name, () => this.full, () => this.underWay?.isClosed),
       increment: (bucket, key, delta) => bucket.increment(key, delta),
@@ -108,7 +116,9 @@ class World {
     const grants = () => (this.underWay.isAsked ? [] : this.grants);
     this.client = {
       send: (request) => this.hosts.send(request, this.underWay.clock, grants()),
-      invoke: (workload, key, method, subject, _options, body) => invokeMock({ workload, key, method, body, subject }, this.workloads, grants()),
+      invoke: (workload, key, method, subject, { kind, headers }, body) => {
+        return invokeMock({ workload, key, method, body, subject, isQuery: kind === "query", headers }, this.workloads, grants());
+      },
     };
     // What follows is for the test to see.
     this.ending = { exit: () => {} };
@@ -141,8 +151,8 @@ class World {
     this.unreadable = undefined;
     this.logged = [];
     this.classes = new ClassHost(this);
-    this.workloads = new Workloads();
-    this.hosts = new Hosts(this.workloads);
+    this.workloads = this.member?.application.workloads ?? new Workloads();
+    this.hosts = this.member?.application.hosts ?? new Hosts(this.workloads);
     /** What followers were told, and the test has not read. */
     this.heard = [];
     this.place = { shard: 7, shardCount: 1024, epoch: 3, node: "00000000000000aa", workload, version: 1 };
@@ -172,6 +182,11 @@ class World {
   sql(key, statement, ...parameters) {
     this.begin("begin", key, "");
     return runForTest(statement, parameters);
+  }
+
+  /** Loads a gateway and its classes, each with a host of its own. */
+  async application(options = {}) {
+    return (await Application.load((member) => new World(member), options)).publicInterface();
   }
 
   /** Returns a stub for one object of a class. */
@@ -204,13 +219,16 @@ class World {
 
   /** Has a component of wasi:http answer one request as the host does: a response of 5xx takes back what was written. */
   request(exported, method, target, { body = "", headers = [], scheme = "http", key = keyOf(target), question = false, stream = projectStreams(testDirectory()) } = {}) {
+    const request = { method, target, headers: headerPairs(headers), body, scheme };
+    return this.inTurn(() => this.respond(exported, request, { key, question, stream }));
+  }
+
+  /** Runs a request whose turn has come. */
+  respond(exported, request, { key = "", question = false, stream = false } = {}) {
     const handler = isFetchExport(exported) ? fetchHandlerOf({ default: exported }) : exported;
-    const pairs = headerPairs(headers);
-    return this.inTurn(() => {
-      const begin = () => this.begin(question ? "question" : "begin", key, method);
-      begin();
-      return drive(this.answer(handler, { key, keptBelow: 500, begin, stream }, { method, target, headers: pairs, body, scheme }));
-    });
+    const begin = () => this.begin(question ? "question" : "begin", key, request.method);
+    begin();
+    return drive(this.answer(handler, { key, keptBelow: 500, begin, stream }, request));
   }
 
   /** Lets time pass, and makes the calls of the timers that become due meanwhile, in their order. */
@@ -264,6 +282,11 @@ class World {
     this.workloads.answers(workload, key, method, answer);
   }
 
+  /** Sets the keys that a gateway's `listKeys` finds in another workload. */
+  keysOf(workload, keys) {
+    this.workloads.setKeys(workload, keys);
+  }
+
   /** The questions that other workloads have got, in order. */
   asked() {
     return this.workloads.asked.slice();
@@ -314,13 +337,17 @@ class World {
       for (const [list, length] of lists) list.length = length;
       if (underWay.heardBefore !== undefined) this.hear().length = underWay.heardBefore;
       const question = attempts.wanted;
-      const begin = () => this.begin("question", question.key, question.method);
-      begin();
+      const { receiver } = question;
+      const leave = enter(receiver ?? this);
+      const inner = { begin: () => (receiver ?? this).begin(receiver ? "object-question" : "question", question.key, question.method), isAsked: true };
       let answer;
       try {
-        answer = answerOf(yield* query({ begin, isAsked: true }, question));
+        inner.begin();
+        answer = answerOf(yield* (receiver ? receiver.handle(receiver.classes, inner, callOf(question)) : query(inner, question)));
       } catch (error) {
-        answer = declined(error);
+        answer = (receiver ?? this).declined(question, error);
+      } finally {
+        leave();
       }
       attempts.learn(question, answer);
     }
@@ -357,7 +384,8 @@ class World {
       how = "done";
       return { ...reply, text: decode(reply.body) };
     } catch (error) {
-      if (isRefusal(error)) how = "refused";
+      // In an application, the attempt counts, so that a timer or message is retried as on a node.
+      how = isRefusal(error) ? "refused" : this.member ? "failed" : "raised";
       throw error;
     } finally {
       call.end();
@@ -378,9 +406,28 @@ class World {
       if (!done) value.catch(() => {});
       steps.return();
     } catch (error) {
-      if (!attempts.wanted) return declined(error);
+      if (!attempts.wanted) return this.declined(question, error);
     }
     return attempts.answerTo(question);
+  }
+
+  /** Returns the answer to a query whose handler has thrown. */
+  declined(question, error) {
+    if (isRefusal(error)) return { error: "declined", words: error.val };
+    this.member?.application.failures.add(this, callOf(question), error);
+    return failureOf(error);
+  }
+
+  /** Answers a query to another workload: with its class if it is part of the application, and otherwise with a mock. */
+  answerOfOther({ workload, ...query }) {
+    const { world: receiver, sender } = this.member?.application.route(workload) ?? {};
+    if (receiver === undefined) return this.workloads.answerTo({ workload, ...query });
+    const { underWay } = this;
+    const question = { ...query, receiver, from: `question ${sender} ${encodeURIComponent(underWay.key)}` };
+    return within(receiver, () => {
+      receiver.begin("object-question", query.key, query.method);
+      return receiver.answerInline(receiver.classes, question, underWay);
+    });
   }
 
   /** Runs a request of an HTTP component. Its writes are kept if the status is below `call.keptBelow`. */
@@ -398,7 +445,7 @@ class World {
     const end = this.run(Object.assign(underWay, { key, fire, answer }));
     let how = "raised";
     try {
-      const responding = inContext(() => handler.handle(incoming({ ...head, body: bytesOf(body), authority: "localhost" })));
+      const responding = inContext(() => handler.handle(incoming({ authority: "localhost", ...head, body: bytesOf(body) })));
       let isRolledBack = false;
       const endOf = ({ status }) => (status < keptBelow && !isRolledBack ? "done" : status < 500 ? "refused" : "failed");
       const receive = (started) => {
@@ -415,6 +462,8 @@ class World {
       how = endOf(response);
       return { ...response, headers: response.headers.filter(([name]) => name !== ROLLBACK_HEADER), text: decode(response.body) };
     } finally {
+      // A gateway's calls run even if it no longer waits for them.
+      if (underWay.innerCalls) yield underWay.innerCalls;
       end(underWay.attempts.wanted ? "raised" : how);
     }
   }
@@ -423,7 +472,12 @@ class World {
   run(underWay) {
     const asking = this.underWay;
     this.underWay = underWay;
-    const bringBack = asGuest(this.now(), underWay.clock);
+    const start = this.now();
+    let bringBack = asGuest(start, underWay.clock);
+    underWay.suspend = () => {
+      bringBack();
+      return () => void (bringBack = asGuest(start, underWay.clock));
+    };
     return (how) => {
       bringBack();
       this.underWay = asking;
@@ -438,7 +492,7 @@ class World {
   answerTo(workload, key, method, body) {
     if ((workload ?? this.place.workload) !== this.place.workload) this.checkGrant("ask", workload, "query");
     const [from] = change("ask", workload, key, method, body);
-    const answer = from ? this.underWay.answer({ key, method, body, from: text(from) }) : this.workloads.answerTo({ workload, key, method, body });
+    const answer = from ? this.underWay.answer({ key, method, body, from: text(from) }) : this.answerOfOther({ workload, key, method, body });
     if (answer.error) throw failing({ tag: answer.error, val: answer.words });
     return Uint8Array.from(answer);
   }
@@ -450,6 +504,7 @@ class World {
       const payload = text(kind).startsWith("binary-") ? { data: Buffer.from(bytes).toString("base64"), bytes } : { data: text(bytes) };
       if (text(kind) === "recheck" && text(topic) === "*") this.classes.rechecks.add(text(key));
       this.heard.push({ key: text(key), kind: text(kind), topic: text(topic), ...payload });
+      for (const feed of this.classes.feeds) feed.hear(this.heard.at(-1));
     }
     return this.heard;
   }
@@ -473,6 +528,7 @@ class World {
 
   /** One after another, however many are asked for at once: timers and messages go by the key of the call under way. */
   inTurn(work) {
+    if (this.member) return this.member.application.inTurn(this, work);
     const { queue } = this;
     queue.length++;
     const done = queue.last.then(work).finally(() => queue.length--);
@@ -508,9 +564,6 @@ const headersOf = (from) => [["shardloom-from", from], ...(from.startsWith("ques
 
 /** The request that such a call is to a shard handler. */
 const callOf = ({ key, method, body, from }) => ({ key, method, headers: headersOf(from), body });
-
-/** The answer to a query whose handler has thrown. */
-const declined = (error) => (isRefusal(error) ? { error: "declined", words: error.val } : failureOf(error));
 
 /** Runs a function in a context, and keeps any call that it begins out of the test's own context. */
 function inContext(work, frame = context.current) {

@@ -1,52 +1,53 @@
+// Tests of the whole application: the gateway and its classes, without a cluster.
+
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { world } from "@shardloom/guest/testing";
+import { type GatewayClient, type TestApplication, world } from "@shardloom/guest/testing";
 
-import gateway from "./handler.ts";
+import type Account from "./account/handler.ts";
 
 const password = crypto.randomUUID();
 
-beforeEach(() => world.reset());
+let app: TestApplication;
 
-/** Supplies the result of a method of Ada's account. */
-function accountReturns(method: string, result: unknown = null): void {
-  world.answersOf(world.config.ACCOUNTS!, "ada", method, JSON.stringify(result));
-}
-
-function post(path: string, body: unknown) {
-  return world.request(gateway, "POST", path, { body: JSON.stringify(body) });
-}
-
-test("a user registers, and logs in only with that password", async () => {
-  accountReturns("register");
-  accountReturns("startSession");
-  const registered = await post("/api/register", { user: "ada", password });
-  assert.match(new Headers(registered.headers).get("set-cookie")!, /^session=ada\.\w{64};.*HttpOnly/);
-  const sent = world.asked()[0]!.text!;
-  assert.ok(!sent.includes(password));
-
-  accountReturns("attemptLogin", JSON.parse(sent)[0]);
-  assert.equal((await post("/api/login", { user: "ada", password })).status, 200);
-  assert.equal((await post("/api/login", { user: "ada", password: `${password}!` })).status, 401);
+beforeEach(async () => {
+  app = await world.application();
 });
 
-test("invalid credentials reach no account", async () => {
-  for (const body of [null, { user: "../ada", password }, { user: "ada", password: "" }]) {
-    assert.equal((await post("/api/register", body)).status, 400);
+/** Returns a browser that is logged in as a new user. */
+async function register(user: string): Promise<GatewayClient> {
+  const browser = app.client();
+  assert.equal((await browser.fetch("/api/register", { json: { user, password } })).status, 201);
+  return browser;
+}
+
+test("a user logs in only with the right password, which is not stored", async () => {
+  await register("ada");
+  const login = (password: string) => app.fetch("/api/login", { json: { user: "ada", password } });
+  assert.match((await login(password)).headers.get("set-cookie")!, /^session=ada\.\w{64};.*HttpOnly/);
+  assert.equal((await login(`${password}!`)).status, 401);
+  assert.ok(!JSON.stringify(app.object<Account>("account", "ada").$state()).includes(password));
+});
+
+test("invalid credentials and forged sessions are rejected", async () => {
+  for (const json of [null, { user: "../ada", password }, { user: "ada", password: "" }]) {
+    assert.equal((await app.fetch("/api/register", { json })).status, 400);
   }
-  assert.deepEqual(world.asked(), []);
+  await assert.rejects(app.connect("/api/rooms/lobby", { headers: { cookie: "session=ada.forged" } }), { status: 401 });
 });
 
-test("a socket is forwarded only with a valid session", async () => {
-  const connect = (cookie: string) => world.request(gateway, "GET", "/api/rooms/lobby", { headers: { upgrade: "websocket", cookie } });
-  assert.equal((await connect("")).status, 401);
-  accountReturns("hasSession", false);
-  assert.equal((await connect("session=ada.forged")).status, 401);
+test("two users chat until one logs out and the other's session expires", async () => {
+  const [ada, bob] = [await register("ada"), await register("bob")];
+  const [adaSocket, bobSocket] = [await ada.connect("/api/rooms/lobby"), await bob.connect("/api/rooms/lobby")];
+  await adaSocket.send(JSON.stringify({ id: "1", text: "Hello" }));
+  assert.deepEqual(bobSocket.receivedJson().at(-1), { lines: [{ id: "1", user: "ada", text: "Hello" }] });
 
-  accountReturns("hasSession", true);
-  accountReturns("enterRoom");
-  const headers = new Headers((await connect("session=ada.valid")).headers);
-  assert.match(headers.get("shardloom-forward")!, /\/lobby\?session=\w{64}$/);
-  assert.equal(headers.get("shardloom-subject"), "ada");
+  // The account sends a message to the room, which closes the socket.
+  await ada.fetch("/api/logout", { method: "POST" });
+  await app.deliver();
+  assert.deepEqual([adaSocket.closed?.code, bobSocket.closed?.code], [1008, undefined]);
+
+  await app.advance("7d");
+  assert.equal(bobSocket.closed?.code, 1008);
 });

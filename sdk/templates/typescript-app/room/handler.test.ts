@@ -1,19 +1,11 @@
 import assert from "node:assert/strict";
 import { beforeEach, test } from "node:test";
 
-import { call } from "@shardloom/guest";
 import { world } from "@shardloom/guest/testing";
 
 import Room from "./handler.ts";
 
-/** Lets the tests reach the internal method, as an account's message does. */
-class TestRoom extends Room {
-  @call logOut(session: string): void {
-    this.closeSession(session);
-  }
-}
-
-const room = world.object(TestRoom, "lobby");
+const room = world.object(Room, "lobby");
 const join = (user: string, session: string) => room.$connect({ caller: `gateway:site/${user}`, params: { session } });
 const post = (id: string, text: string) => JSON.stringify({ id, text });
 
@@ -45,7 +37,7 @@ test("an anonymous socket is rejected", async () => {
 test("a logout closes the session's sockets, and rejects late ones", async () => {
   const phone = await join("ada", "phone");
   const laptop = await join("ada", "laptop");
-  await room.logOut("phone");
+  await room.$internal.closeSession("phone");
   assert.equal(phone.closed?.code, 1008);
   assert.equal(laptop.closed, undefined);
   await assert.rejects(join("ada", "phone"), /Log in/);

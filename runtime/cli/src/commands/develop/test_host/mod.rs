@@ -5,6 +5,8 @@
 mod codec;
 mod crypto;
 mod imports;
+mod intl;
+mod project;
 mod session;
 mod sockets;
 mod sql;
@@ -14,12 +16,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context;
 use clap::Args;
-use shardloom_protocol::digest::Digest;
-use shardloom_protocol::key_from::KeyFrom;
-use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
-use crate::project::{PROJECT_FILE, Project};
-use session::TestSession;
+use project::ProjectWorkload;
+use session::TestSessions;
 
 /// Run the test host for handler unit tests.
 ///
@@ -36,17 +35,13 @@ pub struct TestHostCommand {
     near: Option<PathBuf>,
 }
 
-/// The workload name and spec that a project deploys.
-struct ProjectWorkload {
-    name: String,
-    spec: WorkloadSpec,
-}
-
 impl TestHostCommand {
     pub(crate) fn run(self) -> anyhow::Result<()> {
-        let candidates = [Some(PathBuf::from(".")), self.near];
-        let project = candidates.iter().flatten().find_map(|start| find_project(start));
-        let mut session = TestSession::new(project.as_deref().map(load_workload).transpose()?);
+        let project = match (ProjectWorkload::find(Path::new("."))?, &self.near) {
+            (None, Some(near)) => ProjectWorkload::find(near)?,
+            (project, _) => project,
+        };
+        let mut session = TestSessions::new(project);
         let mut replies = stdout().lock();
         for line in stdin().lock().lines() {
             replies
@@ -55,24 +50,4 @@ impl TestHostCommand {
         }
         Ok(())
     }
-}
-
-/// Returns the nearest project directory at or above `start`.
-fn find_project(start: &Path) -> Option<PathBuf> {
-    let start = start.canonicalize().ok()?;
-    start.ancestors().find(|directory| directory.join(PROJECT_FILE).is_file()).map(Path::to_path_buf)
-}
-
-fn load_workload(directory: &Path) -> anyhow::Result<ProjectWorkload> {
-    let Project { name, mut deploy, .. } = Project::open(directory)?;
-    if deploy.key_from != Some(KeyFrom::None) {
-        // The default of a first deploy.
-        deploy.state_scope.get_or_insert(StateScope::Object);
-    }
-    // No component runs here, so the digest is a placeholder.
-    let spec = deploy.into_spec(Digest([0; 32]));
-    Ok(ProjectWorkload {
-        name,
-        spec: spec.with_context(|| directory.join(PROJECT_FILE).display().to_string())?,
-    })
 }

@@ -1,5 +1,6 @@
 //! Handles a test's commands, which start and end calls, advance time and deliver messages.
 
+mod application;
 #[cfg(test)]
 mod tests;
 
@@ -16,31 +17,33 @@ use shardloom_protocol::live::{FeedEntry, FeedEvent, ObjectName, QuerySource};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::timers::RunOutcome;
 
-use super::ProjectWorkload;
 use super::codec::{LineBuilder, LineReader};
 use super::crypto::execute_crypto;
+use super::intl::execute_intl;
 use super::imports::{execute_import, rejection_reply};
+use super::project::ProjectWorkload;
 use super::sockets::{TestSockets, change_sockets};
 use super::sql::{SqlContext, TestSql};
+pub(super) use application::TestSessions;
 
 /// The workload's name outside of a project.
 const NAME_DEFAULT: &str = "test";
 
 /// The simulated host and the progress of the test that drives it.
-pub(super) struct TestSession {
+struct TestSession {
     project: Option<ProjectWorkload>,
     /// The project's spec, with the settings that the class has declared.
     spec: WorkloadSpec,
     host: TestHost,
     sockets: TestSockets,
     sql: TestSql,
-    /// The workload's name, which a test can override.
+    /// The name that the workload's code has for it, which a test can override.
     name: String,
     call: Option<TestCall>,
     /// The kind of the current call: a regular call or a query.
     invocation_kind: InvocationKind,
-    /// The suspended call that sent the current query.
-    parent_call: Option<TestCall>,
+    /// The suspended call that sent the current query, and its kind.
+    parent_call: Option<(TestCall, InvocationKind)>,
     /// Notifications sent to subscribers, as key, kind and event.
     notifications: Vec<(String, &'static str, FeedEvent)>,
     /// Key and method of the last call.
@@ -49,10 +52,10 @@ pub(super) struct TestSession {
 }
 
 impl TestSession {
-    pub(super) fn new(project: Option<ProjectWorkload>) -> TestSession {
+    fn new(project: Option<ProjectWorkload>) -> TestSession {
         let spec = project.as_ref().map(|project| project.spec.clone()).unwrap_or_default();
         let host = TestHost::new(spec.state_scope, WriteLimits::from_workload(&spec.limits));
-        let name = project.as_ref().map_or(NAME_DEFAULT, |project| &project.name).to_owned();
+        let name = project.as_ref().map_or(NAME_DEFAULT, |project| project.names().own_name()).to_owned();
         let (key, method, invocation_kind, notifications) = Default::default();
         TestSession {
             project,
@@ -70,31 +73,30 @@ impl TestSession {
         }
     }
 
-    /// Handles a request line and returns the reply line.
-    pub(super) fn handle_line(&mut self, line: &str) -> String {
-        let (command, args) = LineReader::parse(line);
-        let reply =
-            self.execute(command, args).unwrap_or_else(|error| match error.downcast_ref::<Rejection>() {
-                Some(rejection) => rejection_reply(rejection),
-                None => LineBuilder::new("error").text(format!("{error:#}")),
-            });
-        reply.into_line()
-    }
-
-    /// Returns whether the project has a matching grant. Outside of a project, everything is granted.
-    fn is_granted(&self, matches: impl Fn(&Grant) -> bool) -> bool {
-        self.project.is_none() || self.spec.grants.iter().any(matches)
+    /// Checks that the project grants access to the workload that its code calls `name`. Outside of a project,
+    /// everything is granted.
+    fn check_grant(&self, grant: fn(String) -> Grant, action: &str, name: &str) -> Result<(), String> {
+        let Some(project) = &self.project else { return Ok(()) };
+        let full_name = project.names().resolve(name).map_err(|error| error.to_string())?;
+        if self.spec.grants.contains(&grant(full_name.into_owned())) {
+            return Ok(());
+        }
+        let (own_name, grant) = (&self.name, grant(name.to_owned()));
+        Err(format!(
+            "{own_name} is not allowed to {action} {name:?}: add \"{grant}\" to grants in shardloom.toml"
+        ))
     }
 
     fn execute(&mut self, command: &str, mut args: LineReader<'_>) -> anyhow::Result<LineBuilder> {
         let reply = LineBuilder::ok();
         match command {
             "reset" => {
-                let sql = std::mem::take(&mut self.sql).reset();
+                let sql = self.sql.share_engine();
                 *self = TestSession { sql, ..TestSession::new(self.project.take()) };
                 let config = self.spec.config.iter();
                 Ok(config.fold(reply.text(&self.name), |reply, (name, value)| reply.text(name).text(value)))
             }
+            "intl" => execute_intl(&mut args),
             "crypto" => execute_crypto(&mut args, Limits::from_workload(&self.spec.limits).memory_bytes),
             "now" => Ok(reply.text(self.host.now())),
             "name" => args.next().map(|name| self.name = name).map(|()| reply),
@@ -104,6 +106,14 @@ impl TestSession {
                 self.begin(&args.next::<String>()?, args.next()?)?;
                 self.invocation_kind = InvocationKind::ClientQuery;
                 Ok(reply)
+            }
+            "object-question" => {
+                self.begin(&args.next::<String>()?, args.next()?)?;
+                self.invocation_kind = InvocationKind::ObjectQuery;
+                Ok(reply)
+            }
+            "grants" => {
+                Ok(self.spec.grants.iter().fold(reply.text(self.project.is_some()), LineBuilder::text))
             }
             "declare" => self.declare(&args.bytes()?).map(|()| reply),
             "begin-connect" => self.begin_connect(args),
@@ -131,7 +141,7 @@ impl TestSession {
             "next-timer" => {
                 self.expect_no_call()?;
                 let call = self.host.next_timer(args.next()?)?;
-                Ok(self.begin_timer_or_message_call(call))
+                Ok(self.begin_timer_or_message_call(call, reply))
             }
             "try-messages-again" => {
                 self.host.retry_messages();
@@ -140,7 +150,7 @@ impl TestSession {
             "next-message" => {
                 self.expect_no_call()?;
                 let call = self.host.next_message()?;
-                Ok(self.begin_timer_or_message_call(call))
+                Ok(self.begin_timer_or_message_call(call, reply))
             }
             "messages" => Ok(self.host.messages()?.into_iter().fold(
                 reply,
@@ -149,6 +159,7 @@ impl TestSession {
                     reply.text(workload).text(sent.to).text(sent.method).bytes(sent.body).text(sent.from)
                 },
             )),
+            "objects" => Ok(self.host.objects().into_iter().fold(reply, |reply, key| reply.text(key))),
             "values" => {
                 let values = self.host.values(&self.key)?;
                 let values =
@@ -261,13 +272,13 @@ impl TestSession {
     }
 
     /// Starts the call of a timer or message, if there is one, and describes it in the reply.
-    fn begin_timer_or_message_call(&mut self, call: Option<TestCall>) -> LineBuilder {
+    fn begin_timer_or_message_call(&mut self, call: Option<TestCall>, reply: LineBuilder) -> LineBuilder {
         let Some((key, (method, body, sender))) =
             call.as_ref().and_then(|call| Some((&call.key, call.request()?)))
         else {
-            return LineBuilder::ok();
+            return reply;
         };
-        let reply = LineBuilder::ok().text(key).text(method).bytes(body).text(sender);
+        let reply = reply.text(key).text(method).bytes(body).text(sender);
         (self.key, self.method) = (key.clone(), String::new());
         self.call = call;
         reply
@@ -277,7 +288,9 @@ impl TestSession {
         let call = self.call.take().context("no call is in progress")?;
         let invocation_kind = std::mem::take(&mut self.invocation_kind);
         let sql_end = self.sql.end_call(self.is_nested());
-        self.call = self.parent_call.take();
+        if let Some((parent_call, parent_kind)) = self.parent_call.take() {
+            (self.call, self.invocation_kind) = (Some(parent_call), parent_kind);
+        }
         let run = match outcome {
             "done" => sql_end.map(|()| RunOutcome::Done)?,
             "refused" => RunOutcome::Rejected,
@@ -299,7 +312,9 @@ impl TestSession {
                     "{method:?} tried to write, but is listed under read_only in shardloom.toml or declared as a query"
                 )
             }
-            InvocationKind::ClientQuery => bail!("{method:?} tried to write, but was called as a query"),
+            InvocationKind::ClientQuery | InvocationKind::Preflight => {
+                bail!("{method:?} tried to write, but was called as a query")
+            }
         }
         Ok(LineBuilder::ok())
     }
@@ -332,20 +347,16 @@ impl TestSession {
         let sender_key =
             self.call.as_ref().context("cannot send a query: no call is in progress")?.key.clone();
         let (target_workload, key) = (args.optional::<String>()?, args.next::<String>()?);
-        self.invocation_kind.check_allowed("ask")?;
+        self.invocation_kind.check_may_query()?;
         queries::check(&key, &args.next::<String>()?, &args.bytes()?)?;
         let own_name = self.name.clone();
         if let Some(target_workload) = target_workload.filter(|target_workload| *target_workload != own_name)
         {
-            if !self.is_granted(|grant| grant.allows_queries(&target_workload)) {
-                let message = format!(
-                    "{own_name} is not allowed to query {target_workload:?}: add \"ask:{target_workload}\" to grants in shardloom.toml"
-                );
-                return Err(Rejection::NotGranted(message).into());
-            }
+            self.check_grant(|workload| Grant::Ask { workload }, "query", &target_workload)
+                .map_err(Rejection::NotGranted)?;
             return Ok(LineBuilder::ok());
         }
-        self.parent_call = self.call.replace(self.host.start_call(&key)?);
+        self.parent_call = self.call.replace(self.host.start_call(&key)?).zip(Some(self.invocation_kind));
         self.invocation_kind = InvocationKind::ObjectQuery;
         Ok(LineBuilder::ok().optional(queries::sender(&QuerySource::Object(ObjectName {
             workload: own_name,
@@ -378,12 +389,11 @@ impl TestSession {
     fn send(&mut self, mut args: LineReader<'_>) -> anyhow::Result<()> {
         let (own_name, target_workload) = (&self.name, args.optional::<String>()?);
         let target_workload = target_workload.as_ref().unwrap_or(own_name);
-        let is_granted = self.is_granted(|grant| grant.allows_messages(target_workload));
-        let known = match target_workload == own_name || is_granted {
+        let known = match target_workload == own_name {
             true => Ok(0),
-            false => Err(format!(
-                "{own_name} is not allowed to send to {target_workload:?}: add \"call:{target_workload}\" to grants in shardloom.toml"
-            )),
+            false => {
+                self.check_grant(|workload| Grant::Call { workload }, "send to", target_workload).map(|()| 0)
+            }
         };
         let call = self.call.as_mut().context("cannot send a message: no call is in progress")?;
         let (key, method, body) = (args.next()?, args.next()?, args.bytes()?.into());
@@ -409,4 +419,13 @@ impl TestSession {
         self.host.finish_call(call, RunOutcome::Done, &self.name)?;
         Ok(reply)
     }
+}
+
+/// Encodes the result of a command.
+fn reply_line(result: anyhow::Result<LineBuilder>) -> String {
+    let reply = result.unwrap_or_else(|error| match error.downcast_ref::<Rejection>() {
+        Some(rejection) => rejection_reply(rejection),
+        None => LineBuilder::new("error").text(format!("{error:#}")),
+    });
+    reply.into_line()
 }

@@ -1,5 +1,7 @@
 //! The test host's SQL commands, which run the same SQLite as a node.
 
+use std::cell::OnceCell;
+use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -19,8 +21,8 @@ const STATEMENT_TIMEOUT: Duration = Duration::from_secs(50);
 /// The SQL state of a test host.
 #[derive(Default)]
 pub(super) struct TestSql {
-    /// Loaded on first use, and retained across resets.
-    engine: Option<(Runtime, SqlEngine)>,
+    /// Loaded on first use, and shared by all workloads and across resets.
+    engine: Rc<OnceCell<(Runtime, SqlEngine)>>,
     migrations: Vec<Migration>,
     /// The sessions of the current call and of a query nested in it.
     sessions: [Option<SqlSession>; 2],
@@ -37,9 +39,9 @@ pub(super) struct SqlContext {
 }
 
 impl TestSql {
-    /// Forgets everything but the compiled SQLite.
-    pub(super) fn reset(self) -> TestSql {
-        TestSql { engine: self.engine, ..TestSql::default() }
+    /// Returns an empty state with the same compiled SQLite.
+    pub(super) fn share_engine(&self) -> TestSql {
+        TestSql { engine: Rc::clone(&self.engine), ..TestSql::default() }
     }
 
     pub(super) fn set_migrations(&mut self, mut args: LineReader<'_>) -> anyhow::Result<()> {
@@ -69,9 +71,9 @@ impl TestSql {
         context: &SqlContext,
     ) -> anyhow::Result<LineBuilder> {
         let statement = read_statement(args)?;
-        let (runtime, engine) = match &mut self.engine {
+        let (runtime, engine) = match self.engine.get() {
             Some(loaded) => loaded,
-            empty => empty.insert(load_engine()?),
+            None => load_engine().map(|loaded| self.engine.get_or_init(|| loaded))?,
         };
         self.now.store(context.now, Ordering::Relaxed);
         let session = self.sessions[usize::from(context.is_nested)].get_or_insert_with(|| {

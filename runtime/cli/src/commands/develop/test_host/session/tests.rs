@@ -8,7 +8,8 @@ use super::*;
 fn check(change: impl FnOnce(&mut WorkloadSpec), script: &[(&str, &str)]) {
     let mut spec = WorkloadSpec { state_scope: StateScope::Object, ..WorkloadSpec::new(Digest([0; 32])) };
     change(&mut spec);
-    let mut session = TestSession::new(Some(ProjectWorkload { name: "shop".into(), spec }));
+    let mut session =
+        TestSessions::new(Some(ProjectWorkload { name: "shop".into(), spec, directory: ".".into() }));
     for (line, expected) in script {
         let mut words = line.split(' ');
         let first = LineBuilder::new(words.next().unwrap());
@@ -140,6 +141,14 @@ fn nested_queries_and_committed_events() {
             ("hint-binary soon 4", "ok"),
             ("end done", "ok"),
             ("told", "ok ada binary-hint soon 4 ada binary-event added 4"),
+            ("question ada get", "ok"),
+            ("ask - bob get x", "ok question shop ada"),
+            (
+                "ask - ada get x",
+                "refused `ask` is not allowed in a query from another object or from `shardloom query`",
+            ),
+            ("end done", "ok"),
+            ("publish added 5", "refused `publish` is not allowed in a query"),
         ],
     );
 }
