@@ -112,7 +112,8 @@ static inline bool sl_fetch_failed(const sl_fetch_response *response, sl_refusal
     sl_append(&message, response->authority.ptr, response->authority.len);
     sl_append_c(&message, "`");
   } else if (!strcmp(response->error, "destination-IP-prohibited")) {
-    sl_append_c(&message, ": components cannot connect to the local machine or to cluster nodes");
+    sl_append_c(&message, ": components cannot connect to the local machine or to cluster nodes, "
+                          "and the grants http:public and http:*.DOMAIN reach only public addresses");
   } else if (!strcmp(response->error, "connection-limit-reached")) {
     sl_append_c(&message, ": timed out waiting for a request slot: call sl_fetch_end for each response, "
                           "or raise the node's limits.outgoing_requests_max");

@@ -4,6 +4,7 @@
 //! checksum            covers all other fields
 //! format              1, or 2 if there are `missing_shards`
 //! cluster             the source cluster; like the time and the writer's version, only informational
+//! application         present if the backup holds only this application's workloads
 //! shard_count         the number of shard files; a restore into another count moves the rows
 //! workloads           deployed workloads: the current version in deploy format, and all metadata in `kept`
 //! undeployed          undeployed workloads: the newest version, and how their keys were placed
@@ -27,6 +28,7 @@ use shardloom_api::fences::Fences;
 use shardloom_api::spec_fields::SpecFields;
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::grant::Grant;
 use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState, UndeployedWorkload};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::ids::{Epoch, Position, Tail};
@@ -59,6 +61,9 @@ pub struct BackupManifest {
     pub format: u32,
     /// The ID of the source cluster.
     pub cluster: String,
+    /// The application, if the backup holds only its workloads.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
     /// The source cluster's shard count.
     pub shard_count: u32,
     /// The start time, in seconds since the Unix epoch. Informational only.
@@ -175,6 +180,7 @@ impl BackupManifest {
         BackupManifest {
             format: FORMAT,
             cluster,
+            application: None,
             shard_count,
             begun_at_unix_s: started_at_unix_s,
             finished_at_unix_ms: None,
@@ -304,7 +310,8 @@ impl WorkloadEntry {
         self.kept.clone().unwrap_or_else(|| {
             // Versions start at 1.
             let version = self.version.max(1);
-            let spec = self.spec.clone();
+            let grants = self.spec.grants.iter().cloned().map(Grant::with_literal_host).collect();
+            let spec = WorkloadSpec { grants, ..self.spec.clone() };
             SavedWorkload {
                 current: version,
                 newest: version,
@@ -408,6 +415,14 @@ mod tests {
         );
         assert_eq!(first.required_components(), [Digest([2; 32]), Digest([9; 32])]);
         assert!(first.undeployed.is_empty() && first.settings.is_empty());
+    }
+
+    #[test]
+    fn first_release_grant_for_host_named_public_stays_exact() {
+        let mut first: Value = serde_json::from_str(FIRST).unwrap();
+        first["workloads"][0]["grants"] = serde_json::json!(["http:public"]);
+        let manifest: BackupManifest = serde_json::from_str(&first.to_string()).unwrap();
+        assert_eq!(manifest.workloads[0].to_saved().versions[0].spec.grants[0].to_string(), "http:public.");
     }
 
     #[test]

@@ -12,14 +12,16 @@ const HOST_BYTES_MAX: usize = 253;
 /// Maximum size of a workload name.
 const WORKLOAD_BYTES_MAX: usize = 255;
 
-/// One grant. Written `http:HOST`, `http:HOST:PORT`, `call:WORKLOAD`, `ask:WORKLOAD` or `invoke:WORKLOAD`.
+/// The name that stands for [`HttpHosts::Public`]. A host of that name is written with a trailing dot.
+const PUBLIC: &str = "public";
+
+/// One grant. Written `http:HOSTS`, `http:HOSTS:PORT`, `call:WORKLOAD`, `ask:WORKLOAD` or `invoke:WORKLOAD`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub enum Grant {
-    /// HTTP or HTTPS requests to one host.
+    /// HTTP or HTTPS requests.
     Http {
-        /// The lower-case hostname or IP address. An IPv6 address has no brackets.
-        host: String,
+        hosts: HttpHosts,
         /// The allowed port, or `None` for any.
         port: Option<u16>,
     },
@@ -31,20 +33,73 @@ pub enum Grant {
     Invoke { workload: String },
 }
 
+/// The hosts of an HTTP grant. Names are in lower case.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub enum HttpHosts {
+    /// One hostname or IP address. An IPv6 address has no brackets.
+    Exact(String),
+    /// `*.DOMAIN`: the names below a domain, at any depth, if they have a public address.
+    Subdomains(String),
+    /// `public`: any host that has a public address.
+    Public,
+}
+
 /// The text is not a valid grant.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{0:?} is not a valid grant; use http:HOST or http:HOST:PORT with a single hostname, call:WORKLOAD, \
-     ask:WORKLOAD or invoke:WORKLOAD"
+    "{0:?} is not a valid grant; use http:HOST, http:*.DOMAIN or http:public with an optional :PORT, \
+     call:WORKLOAD, ask:WORKLOAD or invoke:WORKLOAD"
 )]
 pub struct GrantError(String);
 
 impl Grant {
-    /// Whether the grant allows a request to this host and port.
+    /// Whether the grant covers this host and port. The sender must still check the host's address.
     pub fn allows_http(&self, host: &str, port: u16) -> bool {
-        let Grant::Http { host: granted_host, port: granted_port } = self else { return false };
-        strip_host(host).eq_ignore_ascii_case(granted_host)
-            && granted_port.is_none_or(|granted_port| granted_port == port)
+        let Grant::Http { hosts, port: granted_port } = self else { return false };
+        hosts.contains(strip_host(host)) && granted_port.is_none_or(|granted_port| granted_port == port)
+    }
+
+    /// Whether this is an HTTP grant for more than one host. Such a grant reaches only public addresses,
+    /// because others control the DNS records of its hosts.
+    pub fn is_wildcard(&self) -> bool {
+        matches!(self, Grant::Http { hosts: HttpHosts::Subdomains(_) | HttpHosts::Public, .. })
+    }
+
+    /// Reinterprets a grant that was written below format level 12, when `public` was a hostname.
+    pub fn with_literal_host(self) -> Grant {
+        match self {
+            Grant::Http { hosts: HttpHosts::Public, port } => {
+                Grant::Http { hosts: HttpHosts::Exact(PUBLIC.to_owned()), port }
+            }
+            grant => grant,
+        }
+    }
+
+    /// Returns the form for the control log and backups. There, `http:public` remains the host of that name,
+    /// and all public hosts are `http:*`, which older builds reject.
+    pub(crate) fn to_stored(&self) -> String {
+        let text = self.to_string();
+        match self {
+            Grant::Http { hosts: HttpHosts::Public, .. } => text.replacen(PUBLIC, "*", 1),
+            Grant::Http { hosts: HttpHosts::Exact(host), .. } if host == PUBLIC => text.replacen('.', "", 1),
+            _ => text,
+        }
+    }
+
+    /// The inverse of [`Grant::to_stored`].
+    pub(crate) fn from_stored(text: &str) -> Result<Grant, GrantError> {
+        if text == "http:*" || text.starts_with("http:*:") {
+            return text.replacen('*', PUBLIC, 1).parse();
+        }
+        text.parse().map(Grant::with_literal_host)
+    }
+
+    /// Returns the full name of the workload that the grant is for, if any.
+    pub fn workload(&self) -> Option<&str> {
+        match self {
+            Grant::Call { workload } | Grant::Ask { workload } | Grant::Invoke { workload } => Some(workload),
+            _ => None,
+        }
     }
 
     /// Whether the grant allows messages to the workload `target`.
@@ -55,6 +110,58 @@ impl Grant {
     /// Whether the grant allows queries to the workload `target`.
     pub fn allows_queries(&self, target: &str) -> bool {
         matches!(self, Grant::Ask { workload } if workload == target)
+    }
+}
+
+impl HttpHosts {
+    fn parse(text: &str) -> Option<HttpHosts> {
+        if text == PUBLIC {
+            return Some(HttpHosts::Public);
+        }
+        let domain = text.strip_prefix("*.");
+        let host = strip_host(domain.unwrap_or(text)).to_ascii_lowercase();
+        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':');
+        if host.is_empty() || host.len() > HOST_BYTES_MAX || !host.chars().all(is_plain) {
+            return None;
+        }
+        if domain.is_none() {
+            return Some(HttpHosts::Exact(host));
+        }
+        let is_domain = !host.contains(':') && !host.split('.').any(str::is_empty) && !ends_in_number(&host);
+        is_domain.then_some(HttpHosts::Subdomains(host))
+    }
+
+    fn contains(&self, host: &str) -> bool {
+        match self {
+            HttpHosts::Exact(granted) => host.eq_ignore_ascii_case(granted),
+            HttpHosts::Subdomains(domain) => {
+                let host = host.to_ascii_lowercase();
+                host.strip_suffix(domain).is_some_and(|labels| labels.len() > 1 && labels.ends_with('.'))
+            }
+            HttpHosts::Public => true,
+        }
+    }
+}
+
+impl fmt::Display for HttpHosts {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            HttpHosts::Exact(host) if host == PUBLIC => write!(f, "{host}."),
+            HttpHosts::Exact(host) if host.contains(':') => write!(f, "[{host}]"),
+            HttpHosts::Exact(host) => f.write_str(host),
+            HttpHosts::Subdomains(domain) => write!(f, "*.{domain}"),
+            HttpHosts::Public => f.write_str(PUBLIC),
+        }
+    }
+}
+
+/// Whether a host's last label is a decimal, octal or hexadecimal number. Resolvers read such a host as an
+/// IPv4 address, as in `127.1` and `0x7f000001`.
+pub fn ends_in_number(host: &str) -> bool {
+    let label = host.rsplit('.').next().unwrap_or(host);
+    match label.strip_prefix("0x").or_else(|| label.strip_prefix("0X")) {
+        Some(digits) => digits.bytes().all(|byte| byte.is_ascii_hexdigit()),
+        None => !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_digit()),
     }
 }
 
@@ -87,28 +194,18 @@ impl FromStr for Grant {
             }
             _ => (authority, None),
         };
-        let host = strip_host(host).to_ascii_lowercase();
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.' | ':');
-        if host.is_empty() || host.len() > HOST_BYTES_MAX || !host.chars().all(is_plain) {
-            return Err(error());
-        }
-        Ok(Grant::Http { host, port })
+        Ok(Grant::Http { hosts: HttpHosts::parse(host).ok_or_else(error)?, port })
     }
 }
 
 impl fmt::Display for Grant {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (host, port) = match self {
-            Grant::Http { host, port } => (host, port),
-            Grant::Call { workload } => return write!(f, "call:{workload}"),
-            Grant::Ask { workload } => return write!(f, "ask:{workload}"),
-            Grant::Invoke { workload } => return write!(f, "invoke:{workload}"),
-        };
-        match (host.contains(':'), port) {
-            (false, None) => write!(f, "http:{host}"),
-            (true, None) => write!(f, "http:[{host}]"),
-            (false, Some(port)) => write!(f, "http:{host}:{port}"),
-            (true, Some(port)) => write!(f, "http:[{host}]:{port}"),
+        match self {
+            Grant::Http { hosts, port: None } => write!(f, "http:{hosts}"),
+            Grant::Http { hosts, port: Some(port) } => write!(f, "http:{hosts}:{port}"),
+            Grant::Call { workload } => write!(f, "call:{workload}"),
+            Grant::Ask { workload } => write!(f, "ask:{workload}"),
+            Grant::Invoke { workload } => write!(f, "invoke:{workload}"),
         }
     }
 }
@@ -147,6 +244,36 @@ mod tests {
     }
 
     #[test]
+    fn wildcards_match_subdomains_or_any_host() {
+        for host in ["a.example.com", "A.b.Example.com."] {
+            assert!(allows("http:*.Example.com", host, 80), "{host}");
+        }
+        for host in ["example.com", ".example.com", "badexample.com", "a.example.com.evil.org"] {
+            assert!(!allows("http:*.example.com", host, 80), "{host}");
+        }
+        assert!(!allows("http:*.example.com:443", "a.example.com", 80));
+        assert!(allows("http:public:443", "example.org", 443));
+        assert!(!allows("http:public:443", "example.org", 80));
+        assert!(allows("http:public.", "public", 80) && !allows("http:public.", "example.org", 80));
+    }
+
+    #[test]
+    fn stored_host_named_public_stays_one_host() {
+        for (stored, shown, is_wildcard) in [
+            ("http:public", "http:public.", false),
+            ("http:public:80", "http:public.:80", false),
+            ("http:public.example", "http:public.example", false),
+            ("http:*", "http:public", true),
+            ("http:*:80", "http:public:80", true),
+            ("http:*.public", "http:*.public", true),
+        ] {
+            let grant = Grant::from_stored(stored).unwrap();
+            assert_eq!((grant.to_string().as_str(), grant.is_wildcard()), (shown, is_wildcard));
+            assert_eq!(shown.parse::<Grant>().unwrap().to_stored(), stored);
+        }
+    }
+
+    #[test]
     fn round_trips_and_rejects_invalid_text() {
         for text in [
             "http:example.com",
@@ -162,6 +289,13 @@ mod tests {
             "call:",
             "http:",
             "http:*",
+            "http:*.",
+            "http:*..com",
+            "http:*example.com",
+            "http:*.*.com",
+            "http:a.*.com",
+            "http:*.0.0.1",
+            "http:*.[::1]",
             "http:a/b",
             "http:a:0",
             "http:a:x",

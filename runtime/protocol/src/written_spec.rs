@@ -34,7 +34,7 @@ pub(crate) fn serialize<S: Serializer>(spec: &WorkloadSpec, serializer: S) -> Re
     ];
     let later_limits =
         later_limits.into_iter().filter_map(|(name, value)| Some(format!("{name}:{}", value?)));
-    let grants = grants.iter().map(Grant::to_string).chain(settings.iter().map(DeploySetting::encode));
+    let grants = grants.iter().map(Grant::to_stored).chain(settings.iter().map(DeploySetting::encode));
     // An entry without a target distinguishes the empty set from none.
     let stated =
         spec.stated_host_only.iter().flat_map(|set| [""].into_iter().chain(set.iter().map(String::as_str)));
@@ -131,7 +131,7 @@ mod tests {
     #[test]
     fn settings_round_trip_as_grant_entries() {
         let entries = [
-            "call:billing",
+            "http:public",
             "state:object",
             "read-only:get",
             "callers:jwt:https://login.example#shop",
@@ -142,6 +142,7 @@ mod tests {
             "origin:https://shop.example",
             "resident:",
             "interrupting:cancel",
+            "link:billing=billing@sandbox",
             "event-bytes:1000",
             "subscribers:20",
             "stated-host-only:",
@@ -149,7 +150,7 @@ mod tests {
         ];
         let mut spec = WorkloadSpec::default();
         entries.iter().rev().for_each(|entry| spec.apply_entry(entry).unwrap());
-        assert_eq!(spec.grants.len(), 1);
+        assert_eq!(spec.grants, ["http:public.".parse::<Grant>().unwrap()]);
         let bytes = postcard::to_stdvec(&spec).unwrap();
         assert_eq!(postcard::from_bytes::<FrozenSpec>(&bytes).unwrap().grants, entries);
         assert_eq!(postcard::from_bytes::<WorkloadSpec>(&bytes).unwrap(), spec);

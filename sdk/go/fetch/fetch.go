@@ -48,7 +48,7 @@ func (err *Error) Error() string {
 	case "HTTP-request-denied":
 		words = "the workload has no grant for this host: deploy with `--grant http:" + err.Host + "`"
 	case "destination-IP-prohibited":
-		words = "components cannot connect to the local machine or to cluster nodes"
+		words = "components cannot connect to the local machine or to cluster nodes, and the grants http:public and http:*.DOMAIN reach only public addresses"
 	case "connection-limit-reached":
 		words = "timed out waiting for a request slot: read or close each response body, or raise the node's limits.outgoing_requests_max"
 	}

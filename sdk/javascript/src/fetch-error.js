@@ -2,8 +2,10 @@
 
 /** What to do about a cause, by its name in wasi:http. */
 const ADVICE = {
-  "HTTP-request-denied": ({ host }) => `no grant allows it. Deploy with --grant http:${host}, or add "http:${host}" to grants in shardloom.toml`,
-  "destination-IP-prohibited": () => "components cannot connect to cluster machines, even with a grant (for a local mock, see http.loopback_grants)",
+  "HTTP-request-denied": ({ host }) => `no grant allows it. Deploy with --grant http:${host}, or add "http:${host}" to grants in shardloom.toml. The grant http:public allows every public host`,
+  "destination-IP-prohibited": ({ host }) =>
+    `the grants http:public and http:*.DOMAIN reach only public addresses, and a private one needs http:${host}. ` +
+    "No grant reaches cluster machines (for a local mock, see http.loopback_grants)",
   "connection-limit-reached": () => "timed out waiting for a request slot: read or cancel each response body, or raise the node's limits.outgoing_requests_max",
 };
 

@@ -43,7 +43,10 @@ QUERY_SAFE = f"{PATH_SAFE}?"
 #: Explanations of the error codes whose names are not enough.
 ADVICE = {
     "HTTP-request-denied": "the workload has no grant for this host: deploy with `--grant http:{host}`",
-    "destination-IP-prohibited": "components cannot connect to the local machine or to cluster nodes",
+    "destination-IP-prohibited": (
+        "components cannot connect to the local machine or to cluster nodes, "
+        "and the grants http:public and http:*.DOMAIN reach only public addresses"
+    ),
     "connection-limit-reached": (
         f"no request slot is free: an instance has {SLOTS}, so read or close each streamed response; "
         "if the node is busy, raise its limits.outgoing_requests_max"

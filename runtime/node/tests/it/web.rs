@@ -350,11 +350,11 @@ async fn component_failures_return_problems() {
 async fn local_addresses_blocked_despite_grants() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
-    let grants = ["http:127.0.0.1", "http:localhost", "http:[::1]", "http:0.0.0.0", "http:169.254.1.1"];
+    let grants = ["http:127.0.0.1", "http:localhost", "http:[::1]", "http:0.0.0.0"];
     let overrides = json!({ "http": { "key_from": "path:1" }, "grants": grants });
     deploy(&client, "web-faulty", overrides).await;
     let port = cluster.address(0).port();
-    for host in ["127.0.0.1", "localhost", "[::1]", "0.0.0.0", "169.254.1.1"] {
+    for host in ["127.0.0.1", "localhost", "[::1]", "0.0.0.0"] {
         let url = format!("http://{host}:{port}/healthz");
         let reply = client.send("POST", "/w/web-faulty/fetch", &[], url.as_bytes()).await;
         assert_eq!(reply.text(), "error: ErrorCode::DestinationIpProhibited", "{host}");

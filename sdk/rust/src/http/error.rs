@@ -25,7 +25,9 @@ impl FetchError {
                 format!(": the workload has no grant for this host: deploy with `--grant http:{authority}`")
             }
             "destination-IP-prohibited" => {
-                ": components cannot connect to the local machine or to cluster nodes".to_owned()
+                ": components cannot connect to the local machine or to cluster nodes, and the grants \
+                 http:public and http:*.DOMAIN reach only public addresses"
+                    .to_owned()
             }
             "connection-limit-reached" => {
                 let advice = "read or drop each response, or raise the node's limits.outgoing_requests_max";

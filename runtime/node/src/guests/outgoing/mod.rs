@@ -1,15 +1,19 @@
-//! Outgoing HTTP requests from guests. They may only go to granted hosts, and never to this machine,
-//! link-local addresses or the cluster. A node can allow loopback for development.
+//! Outgoing HTTP requests from guests. They may only go to granted hosts, at the addresses that
+//! `address_rule` allows, and never to this machine. A node can allow loopback for development.
 //!
-//! A hostname is resolved once, and the connection goes to a checked address from that result, which prevents
-//! DNS rebinding. Guests follow redirects themselves, so each redirect is a separate request and is checked
-//! again.
+//! Each request resolves its hostname once, and opens a connection of its own to a checked address from that
+//! result, which prevents DNS rebinding. Guests follow redirects themselves, so each redirect is a separate
+//! request and is checked again.
 
+mod address_rule;
 mod cluster_addresses;
 mod response_body;
+mod trace_header;
 
 use std::collections::{BTreeSet, HashMap};
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs};
+use std::io;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket};
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -17,6 +21,7 @@ use std::time::Duration;
 use futures::FutureExt;
 use futures::future::{BoxFuture, Either, select};
 use http::uri::{PathAndQuery, Scheme};
+use http_body_util::BodyExt;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -26,9 +31,11 @@ use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_transport::outbound::{OutboundTlsError, TrustStore};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 
+pub use self::address_rule::is_never_allowed;
+use self::address_rule::{AddressRule, effective_address};
 use self::cluster_addresses::ClusterAddresses;
 use crate::cluster::ClusterClient;
 
@@ -40,8 +47,8 @@ const LOOKUPS_MAX: usize = 16;
 /// Maximum number of concurrent DNS lookups per workload, so that one unresponsive name server cannot starve
 /// other workloads.
 const WORKLOAD_LOOKUPS_MAX: usize = 4;
-/// Default timeout for a free connection, for the response head, and between frames of the response body. A
-/// longer timeout of the workload replaces it.
+/// Default timeout for a free connection, for the response head, and between frames of either body. A longer
+/// timeout of the workload replaces it.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Concurrency limits on the outgoing requests of all guests on a node.
@@ -134,15 +141,21 @@ impl GrantedHosts {
         let host = uri.host().filter(|host| !host.is_empty()).ok_or(OutgoingError::InvalidUrl)?;
         let tls = uri.scheme() == Some(&Scheme::HTTPS);
         let port = uri.port_u16().unwrap_or(if tls { 443 } else { 80 });
-        if !self.grants.iter().any(|grant| grant.allows_http(host, port)) {
+        let matching_grants = self.grants.iter().filter(|grant| grant.allows_http(host, port));
+        let Some(grant) = matching_grants.min_by_key(|grant| grant.is_wildcard()) else {
             return Err(OutgoingError::NotGranted(format!("{host}:{port}")));
-        }
+        };
         if may_have_effect(request.method()) && self.cluster.view().fences.covers(&self.workload) {
             return Err(OutgoingError::Fenced);
         }
-        let may_be_loopback =
-            self.limiter.allows_loopback.load(Ordering::Relaxed) && !self.is_cluster_port(port);
-        Ok(GrantedTarget { host: host.to_owned(), port, tls, may_be_loopback })
+        let rule = if grant.is_wildcard() {
+            AddressRule::Public
+        } else if self.limiter.allows_loopback.load(Ordering::Relaxed) && !self.is_cluster_port(port) {
+            AddressRule::ExternalOrLoopback
+        } else {
+            AddressRule::External
+        };
+        Ok(GrantedTarget { host: host.to_owned(), port, tls, rule })
     }
 
     /// Returns whether any node serves its client or admin address on this port. The dashboard uses the same
@@ -174,13 +187,13 @@ struct GrantedTarget {
     host: String,
     port: u16,
     tls: bool,
-    may_be_loopback: bool,
+    rule: AddressRule,
 }
 
 impl OutgoingHttp for GrantedHosts {
     fn send(
         &self,
-        request: http::Request<OutgoingBody>,
+        mut request: http::Request<OutgoingBody>,
         mut timeouts: OutgoingTimeouts,
     ) -> BoxFuture<'static, Result<OutgoingResponse, OutgoingError>> {
         timeouts.first_byte.get_or_insert(self.response_timeout);
@@ -190,6 +203,7 @@ impl OutgoingHttp for GrantedHosts {
         let (limiter, quota) = (Arc::clone(&self.limiter), Arc::clone(&self.quota));
         async move {
             let target = target?;
+            trace_header::add(&mut request, target.rule);
             // The queue is bounded, because each instance has a limit of its own.
             let acquire = async |semaphore: &Arc<Semaphore>| Arc::clone(semaphore).acquire_owned().await.ok();
             let permits =
@@ -219,19 +233,28 @@ async fn connect(
     quota: &WorkloadQuota,
 ) -> Result<TcpStream, OutgoingError> {
     let host = strip_host(&target.host);
+    let mut last = OutgoingError::Forbidden(host.to_owned());
+    if !target.rule.allows_spelling(host) {
+        return Err(last);
+    }
     let resolved_addresses = resolve(host, target.port, &[&quota.lookups, &limiter.lookups]).await?;
     let cluster_ips = limiter.cluster_addresses.resolve_all(cluster, &limiter.lookups).await;
-    let mut last = OutgoingError::Forbidden(host.to_owned());
     for address in resolved_addresses {
-        let ip = address.ip().to_canonical();
-        let is_allowed_loopback = target.may_be_loopback && ip.is_loopback();
-        if !is_allowed_loopback
-            && (is_never_allowed(ip)
-                || cluster_ips.contains(&ip)
-                || cluster_ips.contains(&effective_address(ip)))
-        {
+        if !target.rule.allows(address.ip(), &cluster_ips) {
             continue;
         }
+        let connect_error = |error: io::Error| OutgoingError::Connect(format!("{address}: {error}"));
+        if target.rule == AddressRule::Public {
+            match is_own_address(address) {
+                Ok(false) => {}
+                Ok(true) => continue,
+                Err(error) => {
+                    last = connect_error(error);
+                    continue;
+                }
+            }
+        }
+        let is_allowed_loopback = address.ip().to_canonical().is_loopback();
         match TcpStream::connect(address).await {
             // The source and destination match, so this is another address of this machine, which the cluster
             // may not advertise.
@@ -242,10 +265,24 @@ async fn connect(
                 last = OutgoingError::Forbidden(host.to_owned());
             }
             Ok(stream) => return Ok(stream),
-            Err(error) => last = OutgoingError::Connect(format!("{address}: {error}")),
+            Err(error) => last = connect_error(error),
         }
     }
     Err(last)
+}
+
+/// Returns whether an address belongs to this machine. Connecting a UDP socket selects a route and a source
+/// address, but sends nothing.
+fn is_own_address(address: SocketAddr) -> io::Result<bool> {
+    let ip = effective_address(address.ip());
+    // IPv6 always selects the destination as the source if it can. IPv4 prefers a subnet's primary address.
+    let source = if ip.is_ipv4() { ip } else { Ipv6Addr::UNSPECIFIED.into() };
+    match UdpSocket::bind((source, 0)) {
+        // With `ip_nonlocal_bind`, another machine's address can be bound, but then has no route.
+        Ok(socket) => Ok(socket.connect((ip, address.port())).is_ok() && socket.local_addr()?.ip() == ip),
+        Err(error) if error.kind() == io::ErrorKind::AddrNotAvailable => Ok(false),
+        Err(error) => Err(error),
+    }
 }
 
 /// Resolves a hostname to at least one address. An abandoned lookup holds its permits until the resolver
@@ -275,45 +312,6 @@ async fn resolve(
     Ok(addresses)
 }
 
-/// Returns the address that a connection finally reaches if it passes through NAT64.
-fn effective_address(ip: IpAddr) -> IpAddr {
-    match ip {
-        IpAddr::V6(v6) => nat64_address(v6).map_or(ip, IpAddr::V4),
-        IpAddr::V4(_) => ip,
-    }
-}
-
-/// Returns whether an address is loopback, unspecified, multicast, broadcast or link-local.
-pub fn is_never_allowed(ip: IpAddr) -> bool {
-    match ip {
-        IpAddr::V4(ip) => is_never_allowed_v4(ip),
-        IpAddr::V6(ip) => {
-            let [first, ..] = ip.segments();
-            let inner = nat64_address(ip);
-            ip.is_loopback()
-                || ip.is_unspecified()
-                || ip.is_multicast()
-                || first & 0xffc0 == 0xfe80
-                || inner.is_some_and(is_never_allowed_v4)
-        }
-    }
-}
-
-fn is_never_allowed_v4(ip: Ipv4Addr) -> bool {
-    ip.is_loopback() || ip.is_link_local() || ip.is_multicast() || ip.is_broadcast() || ip.octets()[0] == 0
-}
-
-/// Returns the IPv4 address embedded in a NAT64 address (64:ff9b::/96, RFC 6052).
-fn nat64_address(ip: Ipv6Addr) -> Option<Ipv4Addr> {
-    match ip.segments() {
-        [0x64, 0xff9b, 0, 0, 0, 0, high, low] => {
-            let [[a, b], [c, d]] = [high.to_be_bytes(), low.to_be_bytes()];
-            Some(Ipv4Addr::new(a, b, c, d))
-        }
-        _ => None,
-    }
-}
-
 /// Sends the request over a dedicated connection. Returns the response and the future that drives the
 /// connection.
 async fn exchange<S>(
@@ -328,13 +326,16 @@ where
     let protocol = |error: hyper::Error| OutgoingError::Protocol(error.to_string());
     let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await.map_err(protocol)?;
     let connection = connection.map(drop).boxed();
-    let pending_response = sender.send_request(origin_form(request)?);
-    let pending_response = timeout(timeouts.first_byte.unwrap_or(RESPONSE_TIMEOUT), pending_response).boxed();
+    let progress = Arc::new(Notify::new());
+    let body_progress = Arc::clone(&progress);
+    let request = origin_form(request)?.map(|body| body.inspect_frame(move |_| body_progress.notify_one()));
+    let head_timeout = timeouts.first_byte.unwrap_or(RESPONSE_TIMEOUT);
+    let pending_response = unless_stalled(sender.send_request(request), &progress, head_timeout).boxed();
     let (response_result, driver) = match select(pending_response, connection).await {
         Either::Left((response_result, connection)) => (response_result, connection),
         Either::Right(((), pending_response)) => (pending_response.await, async {}.boxed()),
     };
-    let response = response_result.map_err(|_| OutgoingError::Timeout)?.map_err(protocol)?;
+    let response = response_result.ok_or(OutgoingError::Timeout)?.map_err(protocol)?;
     let frame_timeout = timeouts.between_bytes.unwrap_or(RESPONSE_TIMEOUT);
     let (head, body) = response.into_parts();
     let (body, fill) = response_body::read_ahead(body, frame_timeout);
@@ -343,6 +344,19 @@ where
         response_body::drive(driver, fill).await;
     };
     Ok((http::Response::from_parts(head, body), driver.boxed()))
+}
+
+/// Awaits `future`, or returns `None` once there has been no `progress` for `stall_max`.
+async fn unless_stalled<F: Future>(future: F, progress: &Notify, stall_max: Duration) -> Option<F::Output> {
+    let mut future = pin!(future);
+    loop {
+        tokio::select! {
+            biased;
+            output = &mut future => return Some(output),
+            () = progress.notified() => {}
+            () = sleep(stall_max) => return None,
+        }
+    }
 }
 
 /// Reduces the request's URI to its path and query, as sent to an origin server.
@@ -358,31 +372,29 @@ fn origin_form(
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+    use futures::{StreamExt, stream};
+    use http_body_util::StreamBody;
+    use hyper::body::Frame;
+    use tokio::io::{copy, duplex, sink};
+
     use super::*;
 
-    #[test]
-    fn forbids_loopback_link_local_and_multicast() {
-        for text in [
-            "127.0.0.1",
-            "127.8.0.1",
-            "0.0.0.0",
-            "169.254.169.254",
-            "224.0.0.1",
-            "255.255.255.255",
-            "::1",
-            "::",
-            "fe80::1",
-            "ff02::1",
-            "::ffff:127.0.0.1",
-            "64:ff9b::7f00:1",
-        ] {
-            let ip: IpAddr = text.parse().unwrap();
-            assert!(is_never_allowed(ip.to_canonical()), "{text}");
-        }
-        for text in ["10.0.0.1", "192.0.2.1", "2001:db8::1", "fd00::1", "64:ff9b::c000:201"] {
-            let ip: IpAddr = text.parse().unwrap();
-            assert!(!is_never_allowed(ip.to_canonical()), "{text}");
-        }
+    #[tokio::test]
+    async fn response_timeout_starts_at_the_last_part_of_the_request() {
+        let (client, mut server) = duplex(4096);
+        let parts = stream::iter(0..10).then(|_| async {
+            sleep(Duration::from_millis(50)).await;
+            Ok(Frame::data(Bytes::from_static(b"part")))
+        });
+        let request = http::Request::put("/").body(StreamBody::new(parts).boxed_unsync()).unwrap();
+        let permits = [(); 2].map(|()| Arc::new(Semaphore::new(1)).try_acquire_owned().unwrap());
+        let (started, mut discard) = (Instant::now(), sink());
+        let timeouts = OutgoingTimeouts { first_byte: Some(Duration::from_secs(1)), ..Default::default() };
+        let sent = exchange(client, request, timeouts, permits);
+        let (result, _) = tokio::join!(sent, copy(&mut server, &mut discard));
+        assert!(matches!(result, Err(OutgoingError::Timeout)));
+        assert!(started.elapsed() >= Duration::from_millis(1_500));
     }
 
     #[test]
