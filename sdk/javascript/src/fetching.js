@@ -54,6 +54,9 @@ async function fetched(call, input, init, stack) {
     if (content instanceof Uint8Array) {
       removePairs(headers, "content-length");
       if (content.length > 0 || ["POST", "PUT", "PATCH"].includes(method)) headers.push(["content-length", `${content.length}`]);
+    } else if (content.remainingBytes > 0 && firstValue(headers, "content-length") === undefined) {
+      // S3 rejects an upload without a length.
+      headers.push(["content-length", `${content.remainingBytes}`]);
     }
     const sent = queue.request(signal, () => exchange(call, { method, url, headers, content, signal }, errorOf));
     queue.unanswered.add(sent);

@@ -74,6 +74,11 @@ export class IncomingBody {
     this.#release = call.defer(() => this.abort(new TypeError("the body was discarded when the call that received it ended")));
   }
 
+  /** The number of unread bytes, or NaN if that is unknown. */
+  get remainingBytes() {
+    return this.#remaining;
+  }
+
   /** @returns {Promise<Uint8Array | null>} */
   async read() {
     if (!this.#isClosed) {

@@ -105,7 +105,7 @@ fn disconnect_fails_the_stream_and_the_handler_continues() {
 }
 
 #[test]
-fn timeout_covers_the_handler_but_not_its_client() {
+fn timeout_covers_only_a_handler_without_progress() {
     with_gateway(1, &[], |cluster| {
         deploy_direct(cluster, &["--timeout=2s"])?;
         let head = "GET /w/site/stream HTTP/1.1\r\nx-parts: 400\r\nx-bytes: 65536";
@@ -121,10 +121,11 @@ fn timeout_covers_the_handler_but_not_its_client() {
         upload.read_until(LAST_CHUNK)?;
         download.read_until(&format!("\r\n{LAST_CHUNK}"))?;
 
-        assert!(stream(cluster, 12, 1, 200).send().is_err());
+        assert_eq!(stream(cluster, 12, 1, 200).send()?.body.len(), 12);
+        assert!(stream(cluster, 2, 1, 3_600_000).send().is_err());
         wait_for_log(cluster, "deadline exceeded")?;
         deploy_direct(cluster, &["--timeout=2s", "--stream"])?;
-        assert_eq!(stream(cluster, 12, 1, 200).send()?.body.len(), 12);
+        assert_eq!(stream(cluster, 1, 1, 2_400).send()?.body.len(), 1);
         Ok(())
     });
 }

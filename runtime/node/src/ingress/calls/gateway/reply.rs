@@ -18,6 +18,7 @@ use crate::calls::in_flight::InFlightPermit;
 use crate::calls::outcome::{self, CallLocation, CallOutcome, CallResponse, Waiter};
 use crate::calls::records::CallRecorder;
 use crate::calls::records::failures::{FailureReport, request_failure};
+use crate::calls::records::method_counts::MethodIndex;
 use crate::calls::records::version_counts::{CallTracker, SERVER_ERROR_STATUS_MIN, is_version_error};
 use crate::calls::task::failure_report::{describe_failure, format_diagnostics, log_hint};
 use crate::calls::task::streamed::StreamMonitor;
@@ -165,6 +166,7 @@ impl ReplyChannel {
         let tracker = CallTracker {
             counts: server.router.version_counts.for_version(gateway),
             recorder: CallRecorder::for_gateway(&server.router.records, gateway),
+            method: MethodIndex::default(),
             started_at: deadline.started.into_std(),
             failure,
         };
@@ -202,20 +204,35 @@ impl Responder for ReplyChannel {
 struct ResponseStream {
     channel: Arc<ReplyChannel>,
     parts: mpsc::Sender<BodyPart>,
-    /// Held from the first time that the client falls behind.
+    /// Held once the client has fallen behind, or the response has outlasted the timeout.
     slow_client: Option<OwnedSemaphorePermit>,
 }
 
 impl ResponseStream {
-    /// Sends a part that the client is not ready for. The wait counts against the request's timeout only if
-    /// too many instances already wait for their clients.
-    async fn send_slowly(&mut self, part: BodyPart) -> bool {
-        let Egress { server, gateway, deadline, .. } = &*self.channel.egress;
+    /// Returns whether this response may occupy its instance for as long as it makes progress.
+    fn admit_slow_transfer(&mut self) -> bool {
+        let Egress { server, gateway, .. } = &*self.channel.egress;
         if self.slow_client.is_none() && !gateway.streams() {
             self.slow_client = server.gateways.admit_slow_client();
         }
+        gateway.streams() || self.slow_client.is_some()
+    }
+
+    /// Restarts the timeout after a part has been sent. Short responses leave the permits to long ones.
+    fn restart_timeout(&mut self) {
+        let deadline = &self.channel.egress.deadline;
+        if deadline.started.elapsed() < deadline.timeout || self.admit_slow_transfer() {
+            self.channel.egress.deadline.restart();
+        }
+    }
+
+    /// Sends a part that the client is not ready for. The wait counts against the request's timeout only if
+    /// too many instances already wait for their clients.
+    async fn send_slowly(&mut self, part: BodyPart) -> bool {
+        let is_admitted = self.admit_slow_transfer();
+        let deadline = &self.channel.egress.deadline;
         let send = self.parts.send_timeout(part, deadline.idle_max);
-        match gateway.streams() || self.slow_client.is_some() {
+        match is_admitted {
             true => deadline.pause(send).await.is_ok(),
             false => send.await.is_ok(),
         }
@@ -231,7 +248,9 @@ impl BodySink for ResponseStream {
                 Err(TrySendError::Full(part)) => self.send_slowly(part).await,
                 result => result.is_ok(),
             };
-            if !is_sent && !is_last {
+            if is_sent {
+                self.restart_timeout();
+            } else if !is_last {
                 *self.channel.phase.lock() = ReplyPhase::Closed;
             }
             self.channel.note_progress();

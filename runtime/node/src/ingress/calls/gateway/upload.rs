@@ -102,11 +102,12 @@ impl Upload {
     pub(super) fn start(self, deadline: Arc<Deadline>) -> (IncomingBody, UploadTracker) {
         let slow_client = Arc::new(self.slow_client);
         let tracker = UploadTracker(Arc::downgrade(&slow_client));
-        let body = request_body(self.body, deadline.idle_max).inspect_frame(move |_| {
-            let _held_by_body = &slow_client;
-            deadline.restart();
+        let state = (request_body(self.body, deadline.idle_max), deadline, slow_client);
+        let frames = stream::unfold(state, |(mut body, deadline, slow_client)| async move {
+            let frame = deadline.await_upload(body.frame()).await?;
+            Some((frame, (body, deadline, slow_client)))
         });
-        (body.boxed_unsync(), tracker)
+        (StreamBody::new(frames.fuse()).boxed_unsync(), tracker)
     }
 }
 
