@@ -6,6 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::admission::AuthMode;
+use shardloom_protocol::environment;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::saved::SavedWorkloadState;
@@ -28,10 +29,22 @@ pub const LEVEL_MIN: FormatLevel = FormatLevel(1);
 pub const LASTING_RULES: FormatLevel = FormatLevel(12);
 /// A restore of selected workloads keeps their old rows until it ends.
 pub const STAGED_RESTORES: FormatLevel = FormatLevel(12);
+/// One entry changes all workloads of an application.
+pub const RELEASES: FormatLevel = FormatLevel(12);
 /// A gateway's files can have rules for headers, redirects and routing.
 pub const FILE_RULES: FormatLevel = FormatLevel(12);
+/// An HTTP grant can cover the subdomains of a domain, or all public hosts.
+pub const WILDCARD_GRANTS: FormatLevel = FormatLevel(12);
+/// The rows of messages and timers can end with a trace context.
+pub const STORED_TRACES: FormatLevel = FormatLevel(12);
+/// A node reports its call counts by method.
+pub const METHOD_COUNTS: FormatLevel = FormatLevel(12);
 /// A feed stores a frame once for several sockets.
 pub const SHARED_FRAMES: FormatLevel = FormatLevel(12);
+/// The row of a message can exceed 60 KiB, and a log entry with such rows can exceed 1 MiB.
+pub const LARGE_MESSAGES: FormatLevel = FormatLevel(12);
+/// A workload can have links, and its name or a token's pattern can have an environment.
+pub const ENVIRONMENTS: FormatLevel = FormatLevel(12);
 
 /// The maximum size of a value, and of one call's writes, before values could be split into parts.
 const UNDIVIDED_VALUE_BYTES_MAX: u32 = 48 << 10;
@@ -60,7 +73,14 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
         resident,
         interrupting,
         history_seconds,
+        links,
     } = spec;
+    if !links.is_empty() {
+        return ENVIRONMENTS;
+    }
+    if grants.iter().any(Grant::is_wildcard) {
+        return WILDCARD_GRANTS;
+    }
     if matches!(callers, AuthMode::Local | AuthMode::NamedToken) || stated_host_only.is_some() {
         return LASTING_RULES;
     }
@@ -97,9 +117,14 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
     }
 }
 
+/// Returns the level that a workload's name requires. An older node would let its code out of the environment.
+pub fn required_by_name(name: &str) -> FormatLevel {
+    if name.contains(environment::SEPARATOR) { ENVIRONMENTS } else { LEVEL_MIN }
+}
+
 /// Returns the level that is required to restore a workload from a backup.
-pub fn required_by_saved(saved_name: &SavedWorkloadState) -> FormatLevel {
-    match saved_name {
+pub fn required_by_saved((name, saved_name): (&String, &SavedWorkloadState)) -> FormatLevel {
+    let level = match saved_name {
         SavedWorkloadState::Deployed(workload) => workload
             .versions
             .iter()
@@ -109,7 +134,8 @@ pub fn required_by_saved(saved_name: &SavedWorkloadState) -> FormatLevel {
         SavedWorkloadState::Protected { .. } => LASTING_RULES,
         SavedWorkloadState::ObjectsLeft(_) => FormatLevel(5),
         SavedWorkloadState::Undeployed(_) | SavedWorkloadState::Rows => LEVEL_MIN,
-    }
+    };
+    level.max(required_by_name(name))
 }
 
 /// The label in which a node reports the newest level that its build can read, when it joins and when it
@@ -156,6 +182,7 @@ pub fn from_labels(labels: &BTreeMap<String, String>) -> FormatLevel {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ControlCommand;
 
     #[test]
     fn format_label_round_trips() {
@@ -179,6 +206,25 @@ mod tests {
             )
         };
         assert_eq!(["web", "web1", "127.0.0.1"].map(level), [Some(8), Some(11), None]);
+    }
+
+    #[test]
+    fn wildcard_grants_need_level_12() {
+        let level = |grant: &str| {
+            required_by_spec(&WorkloadSpec { grants: vec![grant.parse().unwrap()], ..Default::default() }).0
+        };
+        assert_eq!(["http:public.", "http:public", "http:*.example.com"].map(level), [1, 12, 12]);
+    }
+
+    #[test]
+    fn environments_and_links_need_level_12() {
+        let links = [("billing".to_owned(), "billing-v2".to_owned())].into();
+        assert_eq!(required_by_spec(&WorkloadSpec { links, ..WorkloadSpec::default() }), ENVIRONMENTS);
+        let levels = |name: &str| {
+            let deploy = ControlCommand::deploy(name.to_owned(), WorkloadSpec::default(), 0, BTreeMap::new());
+            [deploy.level(), required_by_saved((&name.to_owned(), &SavedWorkloadState::Rows))]
+        };
+        assert_eq!(["shop", "shop@staging"].map(levels), [[LEVEL_MIN; 2], [ENVIRONMENTS; 2]]);
     }
 
     #[test]

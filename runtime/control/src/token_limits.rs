@@ -5,13 +5,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
+use shardloom_protocol::environment::{self, NAME_BYTES_MAX};
 
-use crate::level::FormatLevel;
+use crate::level::{self, FormatLevel};
 
 /// Maximum number of workload names or prefixes per token. They are matched on every use of the token.
 pub(crate) const TOKEN_WORKLOADS_MAX: usize = 32;
-/// Maximum length of a workload name.
-const NAME_BYTES_MAX: usize = 128;
 
 /// A token's restrictions in addition to its role. The default has none: the token covers the whole cluster
 /// until it is revoked.
@@ -46,7 +45,8 @@ impl TokenLimits {
 
     /// Returns the format level that these limits require. Older nodes would treat the token as unrestricted.
     pub(crate) fn level(&self) -> FormatLevel {
-        if self.is_unrestricted() { FormatLevel(1) } else { FormatLevel(9) }
+        let levels = self.workloads.iter().map(|pattern| level::required_by_name(&pattern.0));
+        levels.fold(FormatLevel(if self.is_unrestricted() { 1 } else { 9 }), FormatLevel::max)
     }
 }
 
@@ -63,22 +63,29 @@ impl fmt::Display for TokenLimits {
     }
 }
 
-/// A workload name, or a name prefix followed by `*`.
+/// `NAME` or `NAME@ENVIRONMENT`, where each part can be a prefix followed by `*`. Without `@`, it matches only
+/// in the default environment. `@*` matches in all of them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct WorkloadPattern(String);
 
 /// The error for an invalid workload pattern.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("invalid workload pattern {0:?}: expected a workload name, or a prefix pattern such as preview-*")]
+#[error(
+    "invalid workload pattern {0:?}: expected a workload name, or a prefix pattern such as preview-* or \
+     shop*@staging"
+)]
 pub struct ParsePatternError(String);
 
 impl WorkloadPattern {
     pub fn matches(&self, workload: &str) -> bool {
-        match self.0.strip_suffix('*') {
-            Some(prefix) => workload.starts_with(prefix),
-            None => workload == self.0,
-        }
+        let part_matches = |pattern: &str, part: &str| match pattern.strip_suffix('*') {
+            Some(prefix) => part.starts_with(prefix),
+            None => part == pattern,
+        };
+        let (pattern, workload) = (environment::split(&self.0), environment::split(workload));
+        part_matches(pattern.0, workload.0)
+            && part_matches(pattern.1.unwrap_or_default(), workload.1.unwrap_or_default())
     }
 }
 
@@ -87,8 +94,11 @@ impl FromStr for WorkloadPattern {
 
     fn from_str(text: &str) -> Result<WorkloadPattern, ParsePatternError> {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-        let name = text.strip_suffix('*').unwrap_or(text);
-        if text.is_empty() || text.len() > NAME_BYTES_MAX || !name.chars().all(is_allowed) {
+        let is_valid =
+            |part: &str| !part.is_empty() && part.strip_suffix('*').unwrap_or(part).chars().all(is_allowed);
+        let (name, suffix) = environment::split(text);
+        let is_valid_suffix = suffix.is_none_or(|suffix| is_valid(suffix) && suffix != environment::DEFAULT);
+        if text.len() > NAME_BYTES_MAX || !is_valid(name) || !is_valid_suffix {
             return Err(ParsePatternError(text.chars().take(NAME_BYTES_MAX).collect()));
         }
         Ok(WorkloadPattern(text.to_owned()))
@@ -133,8 +143,28 @@ mod tests {
             !some.is_cluster_wide() && !limits(&["*"]).is_cluster_wide() && limits(&["*"]).covers("bank")
         );
         assert!(limits(&[]).covers("bank") && limits(&[]).is_cluster_wide());
-        for text in ["", "a*b", "**", "a b", "a/b"] {
+        for text in ["", "a*b", "**", "a b", "a/b", "a@", "@x", "a@x@y", "a@*x", "a@default"] {
             assert!(text.parse::<WorkloadPattern>().is_err(), "{text:?}");
+        }
+    }
+
+    #[test]
+    fn pattern_stays_in_its_environment() {
+        let names = ["shop", "shop-cart", "shop@pr", "shop-cart@pr", "shop@pr-7", "bank@pr"];
+        for (pattern, covered, level) in [
+            ("shop*", "shop shop-cart", 9),
+            ("*", "shop shop-cart", 9),
+            ("shop@pr", "shop@pr", 12),
+            ("shop*@pr", "shop@pr shop-cart@pr", 12),
+            ("*@pr-*", "shop@pr-7", 12),
+            ("shop@*", "shop shop@pr shop@pr-7", 12),
+        ] {
+            let limits = TokenLimits { workloads: [pattern.parse().unwrap()].into(), ends_at_unix_ms: None };
+            assert_eq!(
+                Vec::from_iter(names.into_iter().filter(|name| limits.covers(name))).join(" "),
+                covered
+            );
+            assert_eq!(limits.level(), FormatLevel(level));
         }
     }
 }

@@ -34,6 +34,7 @@ pub trait BodySink: Send {
 /// A gateway's call to an object. Nothing in it has been validated.
 #[derive(Debug)]
 pub struct ObjectCall {
+    /// The full name.
     pub workload: String,
     pub key: String,
     pub method: String,

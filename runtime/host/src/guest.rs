@@ -43,7 +43,7 @@ pub struct InstanceInfo {
     /// The epoch under which the node owns the shard.
     pub epoch: Epoch,
     pub node: NodeId,
-    /// The workload's name.
+    /// The workload's full name. The guest sees it without its environment.
     pub workload: Arc<str>,
     pub version: u64,
 }
@@ -159,7 +159,7 @@ impl shard_info::Host for Guest {
             shard_count: info.shard_count,
             epoch: info.epoch.0,
             node: info.node.to_string(),
-            workload: info.workload.to_string(),
+            workload: self.names().own_name().to_owned(),
             version: info.version,
         }
     }

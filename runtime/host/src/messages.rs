@@ -1,6 +1,6 @@
 //! `shardloom:shard/messages`: sends [messages](shardloom_objects::messages) from the current call.
 
-use shardloom_objects::limits::Rejection;
+use shardloom_objects::limits::{BODY_BYTES_MAX, MessageSize, Rejection};
 use shardloom_objects::messages::SentMessage;
 
 use crate::bindings::shard_handler::shardloom::shard::messages as wit;
@@ -17,7 +17,18 @@ impl wit::Host for Guest {
         method: String,
         body: Vec<u8>,
     ) -> wasmtime::Result<Result<(), MessageError>> {
+        let workload = match workload.map(|name| self.resolve(name)).transpose() {
+            Ok(workload) => workload,
+            Err(reason) => return Ok(Err(MessageError::Refused(reason))),
+        };
         let workload = workload.as_deref().unwrap_or(&self.info.workload);
+        if body.len() > BODY_BYTES_MAX as usize
+            && self.gateway.as_ref().is_some_and(|gateway| !gateway.supports_large_messages())
+        {
+            let size = MessageSize { workload, key: &key, method: &method, body_bytes: body.len() };
+            let reason = format!("the limit is {BODY_BYTES_MAX} until the cluster's upgrade is finished");
+            return Ok(Err(MessageError::TooLarge(size.rejection(&reason).to_string())));
+        }
         let sent_message =
             SentMessage { from: self.key.clone(), to: key, method, body: body.into(), known: 0 };
         let control_index = self.recipients.check(workload);

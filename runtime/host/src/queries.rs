@@ -19,7 +19,7 @@ impl wit::Host for Guest {
     ) -> wasmtime::Result<Result<Vec<u8>, AskError>> {
         // Queries require a running call, but remain allowed after a streamed response has started.
         let _ = self.transaction.with(|_| Ok(()))?;
-        if let Err(rejection) = self.purpose.check_allowed("ask") {
+        if let Err(rejection) = self.purpose.check_may_query() {
             return Ok(Err(AskError::Refused(rejection.to_string())));
         }
         if let Err(rejection) = queries::check(&key, &method, &body) {
@@ -27,6 +27,10 @@ impl wit::Host for Guest {
         }
         let Some(gateway) = &self.gateway else {
             return Ok(Err(AskError::Refused("queries are not available in this context".into())));
+        };
+        let workload = match workload.map(|name| self.resolve(name)).transpose() {
+            Ok(workload) => workload,
+            Err(reason) => return Ok(Err(AskError::Refused(reason))),
         };
         let from = ObjectName { workload: self.info.workload.to_string(), key: self.key.clone() };
         let to = ObjectName { workload: workload.unwrap_or_else(|| from.workload.clone()), key };

@@ -1,6 +1,7 @@
 //! The classes and keys of a workload that runs a Wrangler project's Durable Objects.
 
 use crate::digest::Digest;
+use crate::environment::{qualify, split};
 use crate::workload::WorkloadSpec;
 
 /// The suffix that turns a Worker's name into that of its objects' workload.
@@ -30,6 +31,12 @@ impl WorkloadSpec {
     pub fn has_crons(&self) -> bool {
         self.config.contains_key(CRONS_SETTING)
     }
+}
+
+/// Returns the full name of the Worker whose objects a workload with this full name would hold.
+pub fn worker_of(objects: &str) -> Option<String> {
+    let (name, environment) = split(objects);
+    name.strip_suffix(WORKLOAD_SUFFIX).map(|worker| qualify(worker, environment))
 }
 
 /// Returns whether a key has the form `CLASS/ID`, with the ID's correct checksum.

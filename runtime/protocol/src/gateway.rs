@@ -2,6 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::environment::relative_name;
 use crate::grant::Grant;
 use crate::key_from::KeyFrom;
 use crate::workload::{WorkloadLimits, WorkloadSpec};
@@ -21,10 +22,11 @@ pub struct GatewayCaller {
 }
 
 impl GatewayCaller {
-    /// Returns the caller name that components see. A visitor has none, because classes take a name as proof
-    /// of a login.
-    pub fn name(&self) -> Option<String> {
-        (!self.subject.is_empty()).then(|| format!("{CALLER_PREFIX}{}/{}", self.gateway, self.subject))
+    /// Returns the caller name that the components of `workload` see. A visitor has none, because classes take
+    /// a name as proof of a login. Handlers store the name, so a change of links must not affect it.
+    pub fn name(&self, workload: &str) -> Option<String> {
+        (!self.subject.is_empty())
+            .then(|| format!("{CALLER_PREFIX}{}/{}", relative_name(workload, &self.gateway), self.subject))
     }
 }
 

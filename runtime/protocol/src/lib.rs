@@ -5,7 +5,7 @@
 //! - [`envelope`]: the header of every message; [`digest`]: component IDs;
 //! - [`workload`]: a deploy's specification, with [`key_from`], [`grant`], [`origin`] and [`admission`];
 //!   [`placement`]: where its keys are stored; [`access_rules`]: who may reach them; [`gateway`] and
-//!   [`durable_objects`]: two kinds of workload;
+//!   [`durable_objects`]: two kinds of workload; [`environment`]: workload names;
 //! - [`call`] with [`trailers`]: a forwarded call; [`batch`]: its writes;
 //! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`],
 //!   [`listing`], [`sql`] and [`secret_keys`];
@@ -20,6 +20,7 @@ pub mod credentials;
 pub mod digest;
 pub mod durable_objects;
 pub mod envelope;
+pub mod environment;
 pub mod gateway;
 pub mod grant;
 pub mod history;

@@ -85,6 +85,9 @@ pub struct WorkloadSpec {
     /// The retention of restore points, in seconds. It is the same for all versions. A deploy that omits it
     /// keeps the current value, and 0 turns history off.
     pub history_seconds: Option<u32>,
+    /// The full names of the workloads that the code knows under other names, such as `billing` for
+    /// `billing@sandbox`. Any other name refers to a workload of the same environment.
+    pub links: BTreeMap<String, String>,
 }
 
 impl WorkloadSpec {
@@ -122,6 +125,7 @@ impl WorkloadSpec {
             resident,
             interrupting,
             history_seconds,
+            links,
         } = self;
         let mut entries = Vec::new();
         entries
@@ -139,6 +143,8 @@ impl WorkloadSpec {
             "history",
             history_seconds.map(|seconds| format!("{seconds}s")).as_ref(),
         ));
+        let links = links.iter().map(|(name, target)| format!("{name}={target}"));
+        entries.extend(DeploySetting::repeated("link", links));
         entries
     }
 
@@ -164,7 +170,11 @@ impl WorkloadSpec {
             ("history-bytes", bytes) => self.limits.history_bytes = Some(bytes.parse()?),
             ("resident", "") => self.resident = true,
             ("interrupting", method) => drop(self.interrupting.insert(method.to_owned())),
-            _ => self.grants.push(entry.parse()?),
+            ("link", link) => {
+                let (name, target) = link.split_once('=').ok_or("a link must be NAME=WORKLOAD")?;
+                self.links.insert(name.to_owned(), target.to_owned());
+            }
+            _ => self.grants.push(Grant::from_stored(entry)?),
         }
         Ok(())
     }

@@ -30,6 +30,7 @@ mod impure_shard_function;
 mod isolation;
 mod kv;
 mod kv_wasi;
+mod linked;
 mod live;
 mod log;
 mod needs_clock;
@@ -66,10 +67,10 @@ fn every_guest_has_a_test() {
         "booking",
         "editor",
         "inventory",
-        "issue-tracker",
         "leaderboard",
         "rate-limiter",
         "session-store",
+        "tracker",
         "typescript-client",
         "url-shortener",
     ];

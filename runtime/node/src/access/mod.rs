@@ -47,6 +47,8 @@ pub enum Trigger {
     Client,
     /// A client requests the status of its message.
     MessageStatus,
+    /// A gateway lists the keys of the workload's objects.
+    KeyListing,
     /// A client's message is executed, possibly by a different version than the one that accepted it.
     ClientMessage,
     /// A CORS preflight request. Anyone may send one, because the component's writes are discarded.
@@ -130,12 +132,12 @@ pub enum AccessPolicy<'a> {
 pub trait Protected {
     fn policy(&self) -> AccessPolicy<'_>;
 
-    /// Checks that the gateway has a grant for this action.
-    fn check_gateway(&self, gateway: &str) -> Result<(), AccessError>;
+    /// Checks that the gateway has a grant for this action. Returns the workload that it calls.
+    fn check_gateway(&self, gateway: &str) -> Result<&str, AccessError>;
 }
 
 impl Protected for RunRequest {
-    fn check_gateway(&self, gateway: &str) -> Result<(), AccessError> {
+    fn check_gateway(&self, gateway: &str) -> Result<&str, AccessError> {
         let workload = &self.version.name;
         let reason = if self.version.spec.is_gateway() {
             "a gateway cannot call another gateway".to_owned()
@@ -148,7 +150,7 @@ impl Protected for RunRequest {
             // Such a handler trusts the `authorization` header, which a gateway could set to anything.
             "that workload requires a JWT: deploy it with --callers token".to_owned()
         } else {
-            return Ok(());
+            return Ok(workload);
         };
         Err(AccessError::GatewayDenied { gateway: gateway.to_owned(), workload: workload.clone(), reason })
     }
@@ -164,7 +166,7 @@ impl Protected for RunRequest {
                 AccessPolicy::Ambiguous
             }
             (Trigger::Preflight, Visibility::Public) => AccessPolicy::Open,
-            (Trigger::Client, Visibility::Public) | (Trigger::MessageStatus, _) => {
+            (Trigger::Client, Visibility::Public) | (Trigger::MessageStatus | Trigger::KeyListing, _) => {
                 match &self.version.spec.callers {
                     AuthMode::Open => AccessPolicy::Open,
                     AuthMode::Local => AccessPolicy::Local(&self.version.name),
@@ -180,7 +182,7 @@ impl Protected for RunRequest {
 }
 
 impl Protected for ClusterAction {
-    fn check_gateway(&self, _: &str) -> Result<(), AccessError> {
+    fn check_gateway(&self, _: &str) -> Result<&str, AccessError> {
         Err(AccessError::MissingCredentials("this cluster".into()))
     }
 
@@ -325,8 +327,8 @@ pub fn check_access<T: Protected>(
         (AccessPolicy::Nodes, Identity::Node(node)) => Principal::Node(*node),
         (AccessPolicy::Nodes, _) | (_, Identity::Node(_)) => return Err(AccessError::NodesOnly),
         (_, Identity::Client(Credentials::Gateway(caller))) => {
-            action.check_gateway(&caller.gateway)?;
-            caller.name().map_or(Principal::Anonymous, Principal::GatewayUser)
+            let workload = action.check_gateway(&caller.gateway)?;
+            caller.name(workload).map_or(Principal::Anonymous, Principal::GatewayUser)
         }
         (AccessPolicy::Open, Identity::Client(Credentials::Nothing)) => Principal::Anonymous,
         (AccessPolicy::Open, Identity::Client(credentials))

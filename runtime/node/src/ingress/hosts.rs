@@ -6,6 +6,7 @@ use axum::http::{Uri, header};
 use ipnet::IpNet;
 use shardloom_api::calls::RESOURCE_METADATA_PREFIX;
 
+use super::calls::login::workload_from_path;
 use super::forwarded::ForwardingInfo;
 use crate::view::View;
 
@@ -31,9 +32,10 @@ pub(super) fn route_by_host(view: &View, mut request: Request, trusted_proxies: 
         return request;
     };
     let original_path = request.uri().path_and_query().map_or("/", PathAndQuery::as_str);
-    let after_name = original_path.strip_prefix(WEB_PREFIX).and_then(|rest| rest.strip_prefix(&**workload));
-    // A proxy may already have rewritten the request to the workload's path.
-    let rewritten = after_name.filter(|rest| is_forwarded && rest.starts_with('/'));
+    // A proxy may already have rewritten the request to the workload's path, and may have encoded its `@`.
+    let named = (is_forwarded && original_path.starts_with(WEB_PREFIX)).then_some(original_path);
+    let base = named.and_then(workload_from_path).filter(|(name, _)| **name == **workload);
+    let rewritten = base.map(|(_, base)| &original_path[base.len()..]).filter(|rest| rest.starts_with('/'));
     let has_issuer = || view.workloads.get(workload).is_some_and(|workload| workload.issuer().is_some());
     let login = rewritten.unwrap_or(original_path).strip_prefix(RESOURCE_METADATA_PREFIX);
     let login = login.filter(|rest| (rest.is_empty() || rest.starts_with(['/', '?'])) && has_issuer());

@@ -9,12 +9,12 @@ use shardloom_api::secrets::SecretsChange;
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::ChangeSecrets;
 use shardloom_control::secrets::{SECRET_NAME_BYTES_MAX, SealedValue};
+use shardloom_protocol::environment::is_valid_name;
 use shardloom_protocol::peer::rpc;
 use shardloom_protocol::secret_keys::SecretKey;
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::deploy::is_valid_name;
 use crate::access::AuthorizedAction;
 use crate::guests::secrets::{PEER_TIMEOUT, encryption};
 use crate::problem::{Code, Problem};

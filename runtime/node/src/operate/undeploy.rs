@@ -2,8 +2,8 @@
 
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::{AdminStep, DeleteState, RemoveWorkload};
+use shardloom_protocol::environment::is_valid_name;
 
-use super::deploy::is_valid_name;
 use super::guard::{Consent, GuardedChange};
 use super::state::deletion;
 use super::state::usage::collect_usage;

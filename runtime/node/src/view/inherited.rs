@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use shardloom_control::{AccessToken, ControlState, TokenRole, WorkloadSecrets};
 use shardloom_protocol::access_rules::AccessRules;
-use shardloom_protocol::durable_objects::WORKLOAD_SUFFIX;
+use shardloom_protocol::durable_objects::worker_of;
 use shardloom_protocol::key_from::KeyFrom;
 
 use super::View;
@@ -26,8 +26,8 @@ pub(crate) fn is_unnamed(token: &AccessToken) -> bool {
 
 /// Returns the secrets that a workload's guests read. Durable Objects share their Worker's environment.
 pub(super) fn secrets(state: &ControlState, name: &str) -> Arc<WorkloadSecrets> {
-    match name.strip_suffix(WORKLOAD_SUFFIX).filter(|worker| is_worker_of(state, worker, name)) {
-        Some(worker) => state.secrets.with_inherited(name, worker),
+    match worker_of(name).filter(|worker| is_worker_of(state, worker, name)) {
+        Some(worker) => state.secrets.with_inherited(name, &worker),
         None => state.secrets.for_workload(name),
     }
 }

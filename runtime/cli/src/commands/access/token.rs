@@ -61,8 +61,9 @@ enum TokenAction {
         name: Option<String>,
         /// Restrict the API token to this workload. Can be repeated.
         ///
-        /// A trailing `*` matches a name prefix, as in `preview-*`. A restricted token has no access to the
-        /// rest of the cluster. By default, a token applies to the whole cluster.
+        /// A trailing `*` matches a name prefix, as in `preview-*`. A pattern applies to the default
+        /// environment, unless it names another, as in `shop*@staging`, or all, as in `shop*@*`. A restricted
+        /// token has no access to the rest of the cluster. By default, a token applies to the whole cluster.
         #[arg(long, requires = "role", conflicts_with = "data", value_name = "NAME")]
         workload: Vec<WorkloadPattern>,
         /// Create the token offline, in the data directory of a stopped node.

@@ -291,7 +291,7 @@ impl Gateways {
             log: SharedLog::new(self.guests.lines().sink(name, None), &guests::limits(&spec.limits)),
             outgoing: GrantedHosts::from_grants(name, spec, &self.cluster, self.guests.outgoing()),
             clock: router.time.guest_clock(),
-            recipients: Recipients::default(),
+            recipients: Recipients::default().with_links(&spec.links),
             gateway: None,
             spans: router.records.span_sink(),
             is_stateless: true,

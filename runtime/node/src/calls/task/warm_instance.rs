@@ -25,6 +25,7 @@ use super::request_gate::RequestGate;
 use super::residents::PendingTimeouts;
 use super::residents::flush_call::{FLUSH_TIMEOUT, is_flush};
 use super::residents::last_call::{LastCall, Timeouts};
+use super::timer::FROM_HEADER;
 use crate::calls::failure_codes;
 use crate::calls::other_objects::GuestEgress;
 use crate::calls::outcome::{self, Waiter};
@@ -122,10 +123,12 @@ impl WarmInstance {
         }
     }
 
-    /// Holds the next call's HTTP requests until the writes that it can read are committed.
-    pub(super) fn gate_requests(&self, handle: &StateHandle) {
+    /// Holds the call's HTTP requests until the writes that it can read are committed, and adds them to its
+    /// trace.
+    pub(super) fn gate_requests(&self, cx: &CallContext<'_>) {
         if let Some(requests) = &self.requests {
-            requests.close_until(handle.state.committed(), handle.state.last_write_position());
+            let tracer = cx.trace().and_then(|parent| cx.services.records.traces.request_tracer(parent));
+            requests.close_until(cx.handle.state.committed(), cx.handle.state.last_write_position(), tracer);
         }
     }
 }
@@ -195,13 +198,14 @@ impl ShardTask {
             CallKind::Call if request.http.is_some() => Waiter::HttpClient,
             _ => Waiter::Other,
         };
+        translate_sender(&cx.run, &mut request);
         if warm.is_resident {
             request.headers.push((RESIDENT_HEADER.to_owned(), true.to_string()));
         }
         if warm.timeouts == Timeouts::Checkpointed && warm.has_failure_codes {
             request.headers.push((CHECKPOINT_HEADER.to_owned(), true.to_string()));
         }
-        warm.gate_requests(cx.handle);
+        warm.gate_requests(cx);
         let (requests, mut link, notify) = (warm.requests.clone(), warm.link.take(), Notify::new());
         let has_called = link.is_some().then_some(&notify);
         let (call_result, commit_error) = {
@@ -269,6 +273,11 @@ impl ShardTask {
         cx: &AuthorizedCall<'_>,
     ) -> Result<WarmInstance, Problem> {
         let (workload, handle, is_resident) = (&cx.run, cx.handle, cx.is_resident());
+        if let Some(counts) = self.counts.as_ref().filter(|counts| !counts.methods.is_declared()) {
+            let methods = Box::pin(self.context.guests.class_methods(&workload.spec)).await;
+            let methods = methods.ok().flatten().unwrap_or_default();
+            counts.methods.declare(&self.context.metrics.methods, &workload.name, &methods);
+        }
         if !workload.secrets.by_name.is_empty() {
             self.context.guests.secrets().ensure_values(&workload.name, &workload.secrets).await?;
         }
@@ -373,7 +382,7 @@ impl ShardTask {
             ),
             outgoing: GrantedHosts::from_grants(&workload.name, spec, &context.cluster, guests.outgoing()),
             clock: self.clock(),
-            recipients: self.recipients(workload),
+            recipients: self.recipients(workload).with_links(&spec.links),
             gateway: Some(Arc::new(GuestEgress {
                 cluster: Arc::clone(&context.cluster),
                 queries: Arc::clone(&context.follow_up.queries),
@@ -425,6 +434,17 @@ impl ShardTask {
     }
 }
 
+/// Replaces the full name of a message's or query's sender with the name that the guest's code uses.
+fn translate_sender(workload: &Workload, request: &mut Request) {
+    let names = workload.names();
+    if names.translates()
+        && let Some((_, sender)) = request.headers.iter_mut().find(|(name, _)| name == FROM_HEADER)
+        && let Some(translated) = names.translate_sender(sender)
+    {
+        *sender = translated;
+    }
+}
+
 /// Converts a request to the host's type.
 pub(crate) fn to_host_request(request: &GuestRequest) -> Request {
     let mut headers = request.headers.clone();
@@ -441,7 +461,7 @@ pub(crate) fn to_host_request(request: &GuestRequest) -> Request {
             path_and_query: target.path_and_query.clone(),
         }),
         // Anyone may send a preflight request.
-        purpose: if request.is_preflight() { InvocationKind::ClientQuery } else { InvocationKind::Call },
+        purpose: if request.is_preflight() { InvocationKind::Preflight } else { InvocationKind::Call },
         new_socket: None,
     }
 }

@@ -20,8 +20,9 @@ use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::messages::SentStatus;
 use tokio::time::Instant;
 
+use super::login::workload_from_path;
 use super::web::key;
-use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond};
+use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond, workload_name};
 use crate::access::{RunRequest, Trigger, check_access};
 use crate::calls::message_ids;
 use crate::calls::request::CallKind;
@@ -45,6 +46,8 @@ pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Re
         Err(problem) => return problem.into_response(),
     };
     let (workload, key) = (target.workload.clone(), target.key.clone());
+    // A gateway can follow the location only if it has the name that its code uses.
+    let name = workload_from_path(request.uri().path()).map(|(name, _)| encode_segment(&name));
     let view = server.router.view_for_workload(&workload).await;
     let call_response = async {
         if let Some(http) = view.workloads.get(&workload).and_then(|workload| workload.spec.http.as_ref()) {
@@ -60,7 +63,7 @@ pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Re
         return respond(&server, &workload, Ok(call_response), None, started);
     };
     let id = String::from_utf8_lossy(&reply.body).into_owned();
-    let location = format!("{SENT_PREFIX}{}/{}/{id}", encode_segment(&workload), encode_segment(&key));
+    let location = format!("{SENT_PREFIX}{}/{}/{id}", name.unwrap_or_default(), encode_segment(&key));
     let mut response = (StatusCode::ACCEPTED, Json(Sent { id })).into_response();
     if let Ok(location) = HeaderValue::try_from(location) {
         response.headers_mut().insert(header::LOCATION, location);
@@ -103,7 +106,7 @@ async fn lookup_status(server: &NodeServer, request: &Parts) -> Result<Response,
         return Err(Problem::new(Code::UnknownRoute, "the path must be /v1/sent/WORKLOAD/KEY/ID"));
     };
     let FateQuery { wait_ms } = parse_query(uri.query().unwrap_or_default())?;
-    let (workload, key) = (percent_decode(workload, "the workload's name")?, percent_decode(key, "the key")?);
+    let (workload, key) = (workload_name(workload, &request.extensions)?, percent_decode(key, "the key")?);
     let view = server.cluster.view_when(|view| view.lease_live, Instant::now() + CATCH_UP_TIMEOUT).await;
     if !view.lease_live {
         return Err(Problem::new(

@@ -23,7 +23,7 @@ use std::time::Duration;
 
 use axum::body::{Body, HttpBody as _};
 use axum::extract::{Request, State};
-use axum::http::{HeaderMap, StatusCode, Uri, header};
+use axum::http::{Extensions, HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
@@ -147,7 +147,7 @@ impl CallTarget {
         };
         check_key(&key, limits)?;
         Ok(CallTarget {
-            workload: percent_decode(workload, "the workload's name")?,
+            workload: workload_name(workload, request.extensions())?,
             key,
             method: query.method,
             key_from: None,
@@ -161,6 +161,21 @@ impl CallTarget {
             gateway: request.extensions().get().cloned(),
         })
     }
+}
+
+/// The extension of a request whose path a gateway's code has written.
+#[derive(Clone)]
+pub(super) struct WrittenBy(pub(super) Arc<Workload>);
+
+/// Returns the full name of the workload in a path segment. Every route that a gateway can use must get the
+/// name from here. The path itself keeps the code's name, because components see parts of it.
+pub(super) fn workload_name(segment: &str, extensions: &Extensions) -> Result<String, Problem> {
+    let name = percent_decode(segment, "the workload's name")?;
+    let Some(WrittenBy(gateway)) = extensions.get::<WrittenBy>() else { return Ok(name) };
+    let full_name =
+        gateway.names().resolve(&name).map_err(|error| Problem::new(Code::Forbidden, error.to_string()))?;
+    let translated = (full_name != name).then(|| full_name.into_owned());
+    Ok(translated.unwrap_or(name))
 }
 
 fn unexpected_parameters() -> Problem {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
-use shardloom_protocol::durable_objects::WORKLOAD_SUFFIX;
+use shardloom_protocol::durable_objects::worker_of;
 use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_threads::run_on_call_threads;
 use tokio::task::JoinSet;
@@ -61,9 +61,9 @@ async fn call_object(server: &NodeServer, call: OutgoingCall) -> Result<Vec<u8>,
     let (started, view) = (Instant::now(), server.cluster.view());
     let OutgoingCall { from, key, method, headers, body } = call;
     check_key(&key, &server.limits)?;
-    let worker = from.workload.strip_suffix(WORKLOAD_SUFFIX).unwrap_or(&from.workload);
-    let activation = view.workloads.get(worker).map_or(0, |worker| worker.activation);
-    let caller = GatewayCaller { gateway: worker.to_owned(), activation, subject: String::new() };
+    let worker = worker_of(&from.workload).unwrap_or_else(|| from.workload.clone());
+    let activation = view.workloads.get(&worker).map_or(0, |worker| worker.activation);
+    let caller = GatewayCaller { gateway: worker, activation, subject: String::new() };
     let target = CallTarget {
         workload: from.workload.clone(),
         key,

@@ -14,7 +14,7 @@ use shardloom_protocol::gateway::GatewayCaller;
 
 use crate::ingress::calls::live::queries;
 use crate::ingress::calls::messages::{self, SEND_PREFIX, SENT_PREFIX};
-use crate::ingress::calls::{self, CALL_PREFIX, headers, web};
+use crate::ingress::calls::{self, CALL_PREFIX, WrittenBy, headers, web};
 use crate::ingress::hosts::{RoutedByHost, WEB_PREFIX};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -67,7 +67,8 @@ pub(super) fn caller<'a>(
     }))
 }
 
-/// Handles a request as `caller`. Paths are not normalized, so a key cannot select another route.
+/// Handles a request as `caller`. It must have the extension [`WrittenBy`]. Paths are not normalized, so a key
+/// cannot select another route.
 pub(super) fn dispatch(
     server: Arc<NodeServer>,
     caller: Arc<GatewayCaller>,
@@ -93,7 +94,7 @@ pub(super) fn dispatch(
         }),
         _ => {
             let message =
-                "a gateway can use only GET and POST /v1/call/, POST /v1/send/, GET /v1/sent/, and /w/";
+                "a gateway can use only GET and POST /v1/call/, POST /v1/send/, GET /v1/sent/ and /v1/keys/, and /w/";
             Box::pin(async move { Problem::new(Code::UnknownRoute, message).into_response() })
         }
     }
@@ -102,6 +103,7 @@ pub(super) fn dispatch(
 /// A gateway's decision to hand a socket or feed to an object.
 pub(super) struct Forward {
     path: PathAndQuery,
+    author: WrittenBy,
     caller: Arc<GatewayCaller>,
     /// The gateway's response headers, such as cookies and CORS headers.
     headers: HeaderMap,
@@ -109,7 +111,7 @@ pub(super) struct Forward {
 
 impl Forward {
     /// Returns `None` for an ordinary response.
-    pub(super) fn from_reply(gateway: &Workload, reply: &GuestReply) -> Result<Option<Forward>, Problem> {
+    pub(super) fn from_reply(gateway: &Arc<Workload>, reply: &GuestReply) -> Result<Option<Forward>, Problem> {
         let Some(path) = reply.header(FORWARD).filter(|_| (200..300).contains(&reply.status)) else {
             return Ok(None);
         };
@@ -126,7 +128,8 @@ impl Forward {
             .map(|(_, value)| Subject::Header(value.as_bytes()));
         let caller = caller(gateway, subjects).map_err(|problem| invalid(&problem.detail))?;
         let fields = reply.headers.iter().filter(|(name, _)| !name.starts_with("content-"));
-        Ok(Some(Forward { path, caller, headers: headers::from_guest(fields.cloned().collect(), None) }))
+        let headers = headers::from_guest(fields.cloned().collect(), None);
+        Ok(Some(Forward { path, author: WrittenBy(Arc::clone(gateway)), caller, headers }))
     }
 
     /// Opens the subscription with the client's headers, but none of its URL parameters.
@@ -135,6 +138,7 @@ impl Forward {
         uri.path_and_query = Some(self.path.clone());
         *request.uri_mut() = Uri::from_parts(uri).unwrap_or_else(|_| self.path.into());
         request.extensions_mut().remove::<RoutedByHost>();
+        request.extensions_mut().insert(self.author);
         let mut response = dispatch(server, self.caller, request).await;
         let object_headers = std::mem::replace(response.headers_mut(), self.headers);
         response.headers_mut().extend(object_headers);

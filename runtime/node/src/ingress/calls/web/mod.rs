@@ -20,7 +20,7 @@ use tokio::time::Instant;
 
 use super::live::subscription::StoredRequest;
 use super::live::{feed, upgrade};
-use super::{CallTarget, check_key, conformance, percent_decode, respond};
+use super::{CallTarget, check_key, conformance, respond, workload_name};
 use crate::calls::lookup::not_deployed;
 use crate::calls::outcome::CallResponse;
 use crate::calls::request::CallKind;
@@ -47,8 +47,10 @@ pub(super) async fn resolve(server: &NodeServer, request: Request) -> Result<Web
         return Err(Redirect::temporary(&location).into_response());
     }
     let name = request.uri().path().strip_prefix(WEB_PREFIX).unwrap_or_default().split('/').next();
-    let view = server.router.view_for_workload(name.unwrap_or_default()).await;
-    let target = parse_target(server, &view, &request).map_err(Problem::into_response)?;
+    let name =
+        workload_name(name.unwrap_or_default(), request.extensions()).map_err(Problem::into_response)?;
+    let view = server.router.view_for_workload(&name).await;
+    let target = parse_target(server, &view, name, &request).map_err(Problem::into_response)?;
     let host = request.extensions().get::<RoutedByHost>().map(|root| root.host.as_str());
     match resolve_version(server, &view, &target, host).await {
         Ok(version) => Ok(WebRoute { view, version, target, request, started }),
@@ -199,14 +201,15 @@ pub(crate) fn is_preflight(request: &Request) -> bool {
         && request.body().is_end_stream()
 }
 
-fn parse_target(server: &NodeServer, view: &View, request: &Request) -> Result<CallTarget, Problem> {
+fn parse_target(
+    server: &NodeServer,
+    view: &View,
+    name: String,
+    request: &Request,
+) -> Result<CallTarget, Problem> {
     let uri = request.uri();
     let rest = uri.path().strip_prefix(WEB_PREFIX).unwrap_or_default();
-    let (name, path) = match rest.split_once('/') {
-        Some((name, path)) => (name, format!("/{path}")),
-        None => (rest, "/".to_owned()),
-    };
-    let name = percent_decode(name, "the workload's name")?;
+    let path = format!("/{}", rest.split_once('/').map_or("", |(_, path)| path));
     let workload = view.workloads.get(&name).ok_or_else(|| not_deployed(view, &name))?;
     let key = match &workload.spec.http {
         Some(http) if is_preflight(request) => {
