@@ -24,7 +24,7 @@ pub(crate) const SDK_MANIFESTS: [&str; 4] = [
 pub(crate) const SDK_TARGET: &str = "target/sdk";
 
 /// The examples that have their own npm packages.
-const NPM_EXAMPLES: [&str; 3] = ["examples/agent", "examples/editor", "examples/issue-tracker"];
+const NPM_EXAMPLES: [&str; 3] = ["examples/agent", "examples/editor", "examples/tracker"];
 
 pub(super) fn rust_docs() -> Result<Skips> {
     cargo_test(&["--workspace", "--doc"])

@@ -1,4 +1,4 @@
-// The tables of one project. After a change, run `npm run generate` to write the next migration.
+// The tables of one project. drizzle-kit has generated the first two migrations from them.
 
 import { relations, sql } from "drizzle-orm";
 import { check, index, integer, primaryKey, sqliteTable, text } from "drizzle-orm/sqlite-core";

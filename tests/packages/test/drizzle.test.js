@@ -1,4 +1,4 @@
-// `examples/issue-tracker` on three nodes, with the real Drizzle and the migrations of drizzle-kit.
+// A class on three nodes, with the real Drizzle and the migrations of drizzle-kit.
 
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
@@ -9,7 +9,7 @@ import { until } from "../../page/nodes.js";
 import { migrationsIn } from "../sections.js";
 import { TestNode } from "../node.js";
 
-const EXAMPLE = "../../examples/issue-tracker";
+const SOURCE = "handlers/drizzle";
 const NODES = [0, 1, 2];
 /** Enough projects that some are on the canary's half of the shards, and some are not. */
 const PROJECTS = Array.from({ length: 16 }, (_, index) => `project-${index}`);
@@ -19,7 +19,7 @@ const ISSUES_PER_PHASE = 30;
 
 const ids = (issues) => issues.map(({ id }) => id);
 
-describe("the issue tracker example", { timeout: 900_000 }, () => {
+describe("a class with Drizzle", { timeout: 900_000 }, () => {
   let node, cluster, client, component;
   const project = (key) => client.object("tracker", key);
   const deploy = (...flags) => cluster.command("deploy", component.path, ...flags);
@@ -28,14 +28,14 @@ describe("the issue tracker example", { timeout: 900_000 }, () => {
     node = await TestNode.start(3);
     ({ cluster } = node);
     client = new Client(NODES.map((index) => cluster.url(index)), { triesMax: 100 });
-    component = await node.build("tracker", `${EXAMPLE}/tracker.ts`);
-    const first = await node.build("first-version", `${EXAMPLE}/first-version.ts`);
+    component = await node.build("tracker", `${SOURCE}/tracker.ts`);
+    const first = await node.build("first-version", `${SOURCE}/first-version.ts`);
     await cluster.command("deploy", first.path, "--name", "tracker");
   });
   after(() => node?.stop());
 
   it("declares the migrations of drizzle-kit", () => {
-    const read = (path) => readFileSync(new URL(`../${EXAMPLE}/drizzle/${path}`, import.meta.url), "utf8");
+    const read = (path) => readFileSync(new URL(`../${SOURCE}/drizzle/${path}`, import.meta.url), "utf8");
     const { entries } = JSON.parse(read("meta/_journal.json"));
     assert.deepEqual(migrationsIn(component.path), entries.map(({ tag }) => ({ name: tag, script: read(`${tag}.sql`) })));
   });
