@@ -33,6 +33,11 @@ pub enum GuestQueryError {
 
 /// Connects a workload's guests to other objects and to subscribers.
 pub trait ObjectGateway: Send + Sync {
+    /// Whether every node can store a message whose row is large.
+    fn supports_large_messages(&self) -> bool {
+        true
+    }
+
     /// Sends a query and returns the reply.
     ///
     /// # Cancel safety

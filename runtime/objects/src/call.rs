@@ -5,11 +5,12 @@ use std::fmt::Display;
 use std::str::FromStr;
 
 use bytes::Bytes;
+use shardloom_protocol::batch::{LARGE_ROWS_BYTES_MAX, ROW_BYTES_MAX};
 use shardloom_sharding::timers::{EVERY_MS_MIN, Schedule};
 
 use crate::calendar::{Calendar, CalendarSpec};
 use crate::key_layout::{BUCKET_NAME_BYTES_MAX, KeySpace};
-use crate::limits::Rejection;
+use crate::limits::{BODY_BYTES_MAX, MessageSize, Rejection};
 use crate::messages::{SentMessage, encode};
 use crate::rows::next_key;
 use crate::scan::SCAN_ROWS_MAX;
@@ -118,6 +119,11 @@ impl Transaction {
             Ok(timer) => timer,
             Err(message) => return Ok(Err(Rejection::Invalid(message))),
         };
+        if timer.body.len() > BODY_BYTES_MAX as usize {
+            let bytes = timer.body.len();
+            let message = format!("the body is {bytes} bytes; the limit for a timer is {BODY_BYTES_MAX}");
+            return Ok(Err(Rejection::TooLarge(message)));
+        }
         self.set_record(&KeySpace::timers(key), name.as_bytes(), timer.encode()?, &timer.body)
     }
 
@@ -177,14 +183,24 @@ impl Transaction {
             Ok(known) => known,
             Err(rejection) => return Ok(Err(rejection)),
         };
-        let number = self.sent.to_be_bytes();
-        let result = self.set_record(
-            &KeySpace::outbox(workload),
-            &number,
-            encode(&sent_message)?,
-            &sent_message.body,
-        )?;
-        self.sent += u32::from(result.is_ok());
+        let SentMessage { to, method, body, .. } = &sent_message;
+        let size = MessageSize { workload, key: to, method, body_bytes: body.len() };
+        if let Err(rejection) = size.check() {
+            return Ok(Err(rejection));
+        }
+        let row = encode(&sent_message)?;
+        let large_rows_bytes = self.large_rows_bytes + if row.len() > ROW_BYTES_MAX { row.len() } else { 0 };
+        if large_rows_bytes > LARGE_ROWS_BYTES_MAX {
+            return Ok(Err(size.rejection(&format!(
+                "one call's messages of over {ROW_BYTES_MAX} bytes may total {LARGE_ROWS_BYTES_MAX}: send \
+                 them from several calls"
+            ))));
+        }
+        let result = self.set_record(&KeySpace::outbox(workload), &self.sent.to_be_bytes(), row, body)?;
+        if result.is_ok() {
+            self.sent += 1;
+            self.large_rows_bytes = large_rows_bytes;
+        }
         Ok(result)
     }
 }

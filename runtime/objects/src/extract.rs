@@ -31,6 +31,8 @@ use crate::{object, timers};
 
 /// Rows per scan when listing the rows to replace.
 const PAGE_ROWS: usize = 500;
+/// Approximate bytes per such scan, which loads messages in full.
+const PAGE_BYTES: usize = 1 << 20;
 /// The first number for in-flight messages that become pending. It sorts after the numbers of the backup's
 /// inbox. The owner renumbers all of them.
 const IN_FLIGHT_NUMBER_MIN: u64 = u64::MAX / 2;
@@ -171,7 +173,7 @@ fn removals(
     let (mut writes, mut bytes) = (BTreeMap::new(), 0);
     for mut range in ranges {
         while let page @ [.., (last, _)] =
-            &view.scan_keys(&range.start, Some(&range.end), PAGE_ROWS, usize::MAX)?[..]
+            &view.scan_keys(&range.start, Some(&range.end), PAGE_ROWS, PAGE_BYTES)?[..]
         {
             bytes += page.iter().map(|(row, _)| row.len() as u64).sum::<u64>();
             if bytes > ENTRY_BYTES_MAX {

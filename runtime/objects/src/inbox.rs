@@ -8,6 +8,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use shardloom_protocol::batch::{LARGE_ROW_BYTES_MAX, ROW_BYTES_MAX};
 use shardloom_protocol::messages::{Delivery, MessageAction, MessageCommand};
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::messages::MessageName;
@@ -21,12 +22,11 @@ use crate::messages::{
 use crate::rows::next_key;
 use crate::state::{StateError, StateView, Write};
 use crate::timers::{MESSAGES, Timer, TimerName};
+use crate::trace::TraceParent;
 
 /// How long a key's timer retains its due time while its messages run. Each new due time adds three rows to
 /// the log, but an old one keeps the key ahead of all others.
 const DUE_TIME_REUSE_MS: u64 = 1_000;
-/// The database's row size limit. A client's message that fills a row is stored without its last error.
-pub(crate) const ROW_BYTES_MAX: usize = 60 << 10;
 
 /// A destination key and its message.
 pub type IncomingMessage = (String, InboxMessage);
@@ -62,9 +62,10 @@ pub fn accept_delivery(
     let (mut new_messages, mut last) = (Vec::new(), None);
     for (name, message) in delivery.messages.iter().filter(|(name, _)| name.is_new(rules, mark)) {
         last = Some(name);
-        new_messages.extend(
-            Some(decode(message)?).filter(&is_wanted).map(|message| to_incoming(&delivery.from, message)),
-        );
+        let Some(sent_message) = Some(decode(message)?).filter(&is_wanted) else { continue };
+        let (key, mut received) = to_incoming(&delivery.from, sent_message);
+        received.headers.extend(TraceParent::split_row(message).1.into_iter().flat_map(TraceParent::headers));
+        new_messages.push((key, received));
     }
     debug_assert!(
         !rules.is_enabled(Rule::MessageArrivesOnce) || last.is_none_or(|name| Some(*name) > mark),
@@ -168,7 +169,11 @@ pub fn record_attempt(
 ) -> Result<InboxUpdate, StateError> {
     let write_with_error = |kind| -> Result<Write, StateError> {
         let with_error = encode(&InboxMessage { trouble: last_error.clone(), ..message.clone() })?;
-        let message = if with_error.len() <= ROW_BYTES_MAX { with_error } else { encode(message)? };
+        // A message that fills its row is stored without the error. An ordinary row stays one, because the
+        // cluster may not support large rows yet.
+        let stored = encode(message)?;
+        let bytes_max = if stored.len() <= ROW_BYTES_MAX { ROW_BYTES_MAX } else { LARGE_ROW_BYTES_MAX };
+        let message = if with_error.len() <= bytes_max { with_error } else { stored };
         Ok(Write { key: row(kind, key, number), value: Some(message.into()) })
     };
     let timer = inbox_timer(key).read(view)?.and_then(|timer| timer.after_run(run, last_error.clone(), now));

@@ -11,10 +11,13 @@ pub const KEY_BYTES_MAX: u32 = 1 << 10;
 pub const VALUE_BYTES_MAX: u32 = 8 << 20;
 /// Maximum bytes that one call may change: two values of maximum size.
 pub const BATCH_BYTES_MAX: u64 = 2 * VALUE_BYTES_MAX as u64;
-/// Maximum body size of a timer or message. Each is one database row, which is limited to 60 KiB.
+/// Maximum body size of a timer, of a handler's query, and below format level 12 of a handler's message. A
+/// timer or such a message is one ordinary row, which is limited to 60 KiB.
 pub const BODY_BYTES_MAX: u32 = 48 << 10;
+/// Maximum body size of a message. It is one row, which each step of its delivery reads and logs in full.
+pub const MESSAGE_BYTES_MAX: usize = 1 << 20;
 /// Maximum bytes of keys, timers and messages that one call may change. They must fit in one log entry,
-/// unlike values.
+/// unlike values. [Large rows](shardloom_protocol::batch::large_row_bytes) have a separate limit.
 pub const ENTRY_BYTES_MAX: u64 = 1 << 20;
 /// The highest `event_bytes` limit. A call's events travel in one peer message, like the body of a call.
 pub const EVENT_BYTES_MAX: u32 = 8 << 20;
@@ -57,6 +60,35 @@ pub enum Rejection {
         "the object would exceed the object_bytes limit of {0}: delete some of its data, or raise the limit"
     )]
     ObjectQuota(u64),
+}
+
+/// Describes a message in the error for its size.
+#[derive(Clone, Copy, Debug)]
+pub struct MessageSize<'a> {
+    /// The receiving workload.
+    pub workload: &'a str,
+    /// The receiving key.
+    pub key: &'a str,
+    pub method: &'a str,
+    pub body_bytes: usize,
+}
+
+impl MessageSize<'_> {
+    /// Checks the body against [`MESSAGE_BYTES_MAX`].
+    pub fn check(self) -> Result<(), Rejection> {
+        if self.body_bytes <= MESSAGE_BYTES_MAX {
+            return Ok(());
+        }
+        Err(self.rejection(&format!("the limit is {MESSAGE_BYTES_MAX}")))
+    }
+
+    /// Returns the error for exceeding the limit that `reason` describes.
+    pub fn rejection(self, reason: &str) -> Rejection {
+        let MessageSize { workload, key, method, body_bytes } = self;
+        Rejection::TooLarge(format!(
+            "the message {method:?} to {key:?} in {workload} has a body of {body_bytes} bytes; {reason}"
+        ))
+    }
 }
 
 /// The limits of a deploy that sets none.

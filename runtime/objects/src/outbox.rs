@@ -14,6 +14,7 @@
 //! it blocks no others. The caller must hold the lock on shared rows when it writes message names.
 
 use bytes::Bytes;
+use shardloom_protocol::batch::ROW_BYTES_MAX;
 use shardloom_protocol::messages::Delivery;
 use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::messages::MessageName;
@@ -32,6 +33,8 @@ pub const UNROUTABLE: ShardId = ShardId(u32::MAX);
 pub const DELIVERY_TIMEOUT: (usize, usize) = (256, 48 << 10);
 /// Maximum number of retained messages to remove at once after a backup.
 const RELEASED_MAX: usize = 1_000;
+/// Approximate bytes of those messages, which the scan loads.
+const RELEASED_BYTES_MAX: usize = 1 << 20;
 
 /// The inputs for naming the messages of the next write batch (rule 33).
 #[derive(Clone, Copy, Debug)]
@@ -103,7 +106,7 @@ pub fn send_gate(rules: impl Rules, last: Position) -> Position {
 pub fn release_retained(view: &dyn StateView, origin: u64) -> Result<Vec<Write>, StateError> {
     let mut start = Bytes::from_static(&[RETAINED]);
     loop {
-        let rows = view.scan_keys(&start, Some(&[RETAINED + 1]), RELEASED_MAX, usize::MAX)?;
+        let rows = view.scan_keys(&start, Some(&[RETAINED + 1]), RELEASED_MAX, RELEASED_BYTES_MAX)?;
         let Some((last, _)) = rows.last() else { return Ok(Vec::new()) };
         start = next_key(last);
         let origin_rows = rows.into_iter().filter(|(row, _)| origin_of(row) == Some(origin));
@@ -175,6 +178,11 @@ impl DeliveryBatch {
         let rows = rows.into_iter().take_while(|(row, _)| origin_of(row) == Some(origin));
         let messages = rows.map(|(row, value)| OutboxEntry { sent: decode(&value), row, value }).collect();
         Some(DeliveryBatch { channel_id: id.clone(), origin, messages })
+    }
+
+    /// Whether the batch has a large row.
+    pub fn is_large(&self) -> bool {
+        self.messages.iter().any(|message| message.value.len() > ROW_BYTES_MAX)
     }
 
     /// Returns each message's receiving key, or its decoding error.

@@ -14,6 +14,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
+use shardloom_protocol::batch::large_row_bytes;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
 
 use crate::expiry::EXPIRY;
@@ -221,7 +222,7 @@ fn parse_manifest(manifest: &[u8]) -> Result<(Parts, usize), StateError> {
 
 /// Whether a call's writes fit in a batch of `bytes_max` without splitting.
 pub fn fit(writes: &[Write], bytes_max: usize) -> bool {
-    total_bytes(writes) <= bytes_max
+    entry_bytes(writes) <= bytes_max
         && writes.iter().all(|write| !is_value(&write.key) || value_bytes(write) <= PART_BYTES)
 }
 
@@ -246,6 +247,12 @@ pub fn total_bytes(writes: &[Write]) -> usize {
     writes.iter().map(|write| write.key.len() + value_bytes(write)).sum()
 }
 
+/// Like [`total_bytes`], but omits the large rows of messages, which have a separate limit.
+fn entry_bytes(writes: &[Write]) -> usize {
+    let large_rows = writes.iter().map(|write| large_row_bytes(&write.key, write.value.as_ref()));
+    total_bytes(writes) - large_rows.sum::<usize>()
+}
+
 /// Splits the largest values into parts until the rest fits in the call's own batch. `ids` must return random
 /// IDs.
 pub fn split_values(
@@ -262,7 +269,7 @@ pub fn split_values(
         }
     }
     let mut values = Vec::new();
-    let mut remaining_bytes = total_bytes(&writes)
+    let mut remaining_bytes = entry_bytes(&writes)
         + manifests.keys().map(|manifest| manifest.len() + MANIFEST_OVERHEAD_BYTES).sum::<usize>();
     let mut largest: Vec<usize> = (0..writes.len())
         .filter(|index| {

@@ -157,9 +157,18 @@ pub fn next_key(row: &[u8]) -> Bytes {
 
 #[cfg(test)]
 mod tests {
-    use shardloom_protocol::batch::INTERNAL_KEYS;
+    use shardloom_protocol::batch::{INTERNAL_KEYS, ROW_BYTES_MAX, large_row_bytes};
 
     use super::*;
+
+    #[test]
+    fn only_messages_have_large_rows() {
+        use RowKind::{MessageDeadLetter, MessagePending, MessageRetained, MessageSent};
+
+        let value = Bytes::from(vec![0; ROW_BYTES_MAX + 1]);
+        let kinds = RowKind::ALL.into_iter().filter(|kind| large_row_bytes(&[*kind as u8], Some(&value)) > 0);
+        assert_eq!(Vec::from_iter(kinds), [MessagePending, MessageDeadLetter, MessageSent, MessageRetained]);
+    }
 
     #[test]
     fn first_byte_determines_kind() {

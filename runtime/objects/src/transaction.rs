@@ -18,11 +18,12 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use shardloom_protocol::batch::large_row_bytes;
 use shardloom_protocol::live::FeedEntry;
 
 use crate::expiry::ttl_row;
 use crate::key_layout::KeySpace;
-use crate::limits::{BODY_BYTES_MAX, ENTRY_BYTES_MAX, KEY_BYTES_MAX, Rejection, WriteLimits};
+use crate::limits::{ENTRY_BYTES_MAX, KEY_BYTES_MAX, Rejection, WriteLimits};
 use crate::rows::{EVENTS, next_key};
 use crate::scan::{PageBuilder, ScanMode, ScanPage};
 use crate::sockets::NewSocket;
@@ -49,6 +50,8 @@ pub struct Transaction {
     writes: u64,
     /// The number of messages sent.
     pub(crate) sent: u32,
+    /// The size of those that are large rows, which `entry_bytes` omits.
+    pub(crate) large_rows_bytes: usize,
     /// The feed entries published. `entries_bytes` is their size.
     pub(crate) entries: Vec<FeedEntry>,
     pub(crate) entries_bytes: usize,
@@ -100,6 +103,7 @@ impl Transaction {
             quota: QuotaUsage::default(),
             writes: 0,
             sent: 0,
+            large_rows_bytes: 0,
             entries: Vec::new(),
             entries_bytes: 0,
             has_stranded_socket: false,
@@ -186,8 +190,8 @@ impl Transaction {
         Ok(result)
     }
 
-    /// Sets the row of a timer or message. `body` is the guest's part of `value`, and has a lower size limit
-    /// than a value.
+    /// Sets the row of a timer or message. `body` is the guest's part of `value`, to which `value_bytes`
+    /// applies.
     pub(crate) fn set_record(
         &mut self,
         space: &KeySpace,
@@ -197,11 +201,6 @@ impl Transaction {
     ) -> Result<Result<(), Rejection>, StateError> {
         if let Err(rejection) = self.limits.check_sizes(&[], body) {
             return Ok(Err(rejection));
-        }
-        if body.len() as u64 > u64::from(BODY_BYTES_MAX) {
-            let (bytes, max) = (body.len(), BODY_BYTES_MAX);
-            let message = format!("the body is {bytes} bytes; the limit for timers and messages is {max}");
-            return Ok(Err(Rejection::TooLarge(message)));
         }
         self.replace(space, key, Some(Bytes::from(value)), ChangeKind::SingleRow)
     }
@@ -285,7 +284,7 @@ impl Transaction {
         let entry_bytes = |value: &Option<Bytes>, kind| match kind {
             ChangeKind::Value => key.len() as u64,
             ChangeKind::Page | ChangeKind::Head { .. } => 0,
-            ChangeKind::SingleRow => row_bytes(value),
+            ChangeKind::SingleRow => row_bytes(value) - large_row_bytes(&key, value.as_ref()) as u64,
         };
         let entry_bytes = self.entry_bytes
             - previous_change.map_or(0, |change| entry_bytes(&change.value, change.kind))

@@ -33,6 +33,24 @@ pub const ERASURE_MARKERS: [u8; 2] = [0x0f, 0x06];
 /// Maximum bytes of internal rows that a removal may write when the disk is full: enough for a short reply.
 const INTERNAL_BYTES_MAX: usize = 1 << 10;
 
+/// The first bytes of the rows that hold a message: pending, dead-lettered, sent and retained.
+const MESSAGE_KEYS: [u8; 4] = [0x09, 0x0a, 0x0b, 0x0e];
+/// Maximum size of a row's value, because a read loads a whole row. From format level 12, the row of a
+/// message may exceed it, and is then a *large row*.
+pub const ROW_BYTES_MAX: usize = 60 << 10;
+/// Maximum size of a large row's value: a body of 1 MiB, with its method, headers and last error.
+pub const LARGE_ROW_BYTES_MAX: usize = (1 << 20) + (128 << 10);
+/// Maximum total size of the large rows in one batch, which is two messages of maximum size from a handler.
+/// With its other rows, the batch must fit in one submission to the write-ahead log (4 MiB).
+pub const LARGE_ROWS_BYTES_MAX: usize = (2 << 20) + (64 << 10);
+
+/// Returns the size of a row's value if it is a large row, and otherwise 0.
+pub fn large_row_bytes(key: &[u8], value: Option<&Bytes>) -> usize {
+    let bytes = value.map_or(0, Bytes::len);
+    let is_large = bytes > ROW_BYTES_MAX && key.first().is_some_and(|kind| MESSAGE_KEYS.contains(kind));
+    if is_large { bytes } else { 0 }
+}
+
 /// Maximum size of a workload name. Its length is encoded in one byte, both here and in state keys.
 pub const WORKLOAD_BYTES_MAX: usize = u8::MAX as usize;
 
@@ -94,6 +112,11 @@ pub enum BatchError {
 }
 
 impl WriteBatch {
+    /// Returns the total size of the values of the batch's [large rows](large_row_bytes).
+    pub fn large_rows_bytes(&self) -> usize {
+        self.changes.iter().map(|change| large_row_bytes(&change.key, change.value.as_ref())).sum()
+    }
+
     /// Returns the size of the output of [`WriteBatch::encode`].
     pub fn encoded_bytes(&self) -> usize {
         let change = |change: &Change| {

@@ -278,7 +278,7 @@ test("a timer that is not taken is a refusal", () => {
   for (const name of ["a\n", "\x80"]) refused("a timer name must not contain control characters", { name });
   refused("a timer interval must be at least 100 ms, got 99 ms", { due: { every: 99 } });
   refused("the method of a timer must be at most 1024 bytes, got 1025", { method: "m".repeat(1025) });
-  refused("the body is 49153 bytes; the limit for timers and messages is 49152", { body: "x".repeat(49153) }, "invalid");
+  refused("the body is 49153 bytes; the limit for a timer is 49152", { body: "x".repeat(49153) }, "invalid");
   world.full = true;
   refused("this shard has no room for more keys", {});
 });
@@ -433,6 +433,16 @@ test("a timer sends messages, and a message sets timers", async () => {
   assert.deepEqual([world.timers("a").length, world.timers("ab").length], [0, 1]);
 });
 
+test("a call can send two messages of 1 MiB, beside its small ones", () => {
+  const send = (count) => serve(() => {
+    for (let small = 0; small < 20; small++) messages.send("key", "small", "x".repeat(48 << 10));
+    for (let large = 0; large < count; large++) messages.send("key", "large", "x".repeat(2 ** 20));
+  });
+  assert.throws(() => world.call(send(3), "from"), { val: /^the message "large" to "key" in test .* send them from several calls$/ });
+  world.call(send(2), "from");
+  assert.deepEqual(world.messages().slice(20).map(({ body }) => body.length), [2 ** 20, 2 ** 20]);
+});
+
 test("a message that is not taken is a refusal", () => {
   const refused = (words, { from = "from", key = "key", method = "", body = "" }, tag = "failed") => {
     const handler = serve(() => messages.send(key, method, body));
@@ -441,7 +451,7 @@ test("a message that is not taken is a refusal", () => {
   refused("the message's key is 513 bytes; messages require a key of at most 512 bytes", { key: "k".repeat(513) });
   refused("the call's key contains a zero byte; messages do not support such keys", { from: "a\0b" });
   refused("the method of a message must be at most 1024 bytes, got 1025", { method: "m".repeat(1025) });
-  refused("the body is 49153 bytes; the limit for timers and messages is 49152", { body: "x".repeat(49153) }, "invalid");
+  refused('the message "m" to "key" in test has a body of 1048577 bytes; the limit is 1048576', { method: "m", body: "x".repeat(2 ** 20 + 1) }, "invalid");
   world.full = true;
   refused("this shard has no room for more keys", {});
 });

@@ -318,7 +318,7 @@ class Timers(Case):
             self.assertRegex(refused(name=name), "^failed: a timer name must ")
         self.assertEqual(refused(every=0.099), "failed: a timer interval must be at least 100 ms, got 99 ms")
         self.assertEqual(refused(method="m" * 1025), "failed: the method of a timer must be at most 1024 bytes, got 1025")
-        self.assertEqual(refused(body=b"x" * 49153), "invalid: the body is 49153 bytes; the limit for timers and messages is 49152")
+        self.assertEqual(refused(body=b"x" * 49153), "invalid: the body is 49153 bytes; the limit for a timer is 49152")
         world.full = True
         self.assertEqual(refused(), "failed: this shard has no room for more keys")
 
@@ -487,7 +487,7 @@ class Messages(Case):
             self.assertRegex(refused(key=key), f"^failed: the call's key {words}")
             self.assertRegex(refused(to=key), f"^failed: the message's key {words}")
         self.assertEqual(refused(method="m" * 1025), "failed: the method of a message must be at most 1024 bytes, got 1025")
-        self.assertEqual(refused(body=b"x" * 49153), "invalid: the body is 49153 bytes; the limit for timers and messages is 49152")
+        self.assertRegex(refused(method="m", body=b"x" * (2**20 + 1)), '^invalid: the message "m" to .* 1048577 bytes; the limit is 1048576$')
         world.full = True
         self.assertEqual(refused(), "failed: this shard has no room for more keys")
         host = shardloom_messages.host

@@ -205,11 +205,13 @@ impl ShardLogs {
                     }
                 }
             }
-            bytes += out[start_index..].iter().map(record_bytes).sum::<usize>();
-            if bytes >= SUBMIT_BYTES_MAX {
-                submissions.push(std::mem::take(&mut out));
+            // A large record shares no submission, because the sum could exceed the log's queue.
+            let added_bytes: usize = out[start_index..].iter().map(record_bytes).sum();
+            if bytes + added_bytes > SUBMIT_BYTES_MAX {
+                submissions.push(out.drain(..start_index).collect());
                 bytes = 0;
             }
+            bytes += added_bytes;
         }
         self.fresh.sort_unstable_by_key(|(shard, ..)| *shard);
         submissions.push(out);

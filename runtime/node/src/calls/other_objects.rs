@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use shardloom_control::level::LARGE_MESSAGES;
 use shardloom_host::{GuestQuery, GuestQueryError, ObjectGateway};
 use shardloom_objects::feed;
 use shardloom_protocol::grant::Grant;
@@ -27,6 +28,10 @@ pub struct GuestEgress {
 }
 
 impl ObjectGateway for GuestEgress {
+    fn supports_large_messages(&self) -> bool {
+        self.cluster.view().format_level >= LARGE_MESSAGES
+    }
+
     fn query(&self, query: GuestQuery) -> BoxFuture<'static, Result<Vec<u8>, GuestQueryError>> {
         let (from, to) = (&query.from.workload, &query.to.workload);
         if from != to && !self.grants.iter().any(|grant| grant.allows_queries(to)) {

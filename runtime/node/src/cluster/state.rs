@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use shardloom_cluster::shards::state::{self as replicated, PriorOutcome, ScanLimit, ServedState};
+use shardloom_control::level::{FormatLevel, LARGE_MESSAGES};
 use shardloom_control::{Erasures, workload_of_namespace};
 use shardloom_host::{StateError, Write};
-use shardloom_protocol::batch::{Change, WriteBatch};
+use shardloom_protocol::batch::{Change, ROW_BYTES_MAX, WriteBatch};
 use shardloom_protocol::peer::TransferError;
 use shardloom_sharding::ids::Position;
 use tokio::sync::watch;
@@ -29,6 +30,17 @@ pub(crate) fn to_changes(writes: Vec<Write>) -> Vec<Change> {
 /// Creates a batch that belongs to no call.
 pub(crate) fn batch(workload: &str, changes: Vec<Change>) -> WriteBatch {
     WriteBatch { request: 0, workload: workload.to_owned(), changes, reply: None, idempotency: None }
+}
+
+/// Rejects the large rows of messages while a replica may be unable to store them. Calls and restores check
+/// this, because only they add rows.
+pub(crate) fn check_large_rows(level: FormatLevel, has_any: impl FnOnce() -> bool) -> Result<(), String> {
+    if level < LARGE_MESSAGES && has_any() {
+        return Err(format!(
+            "a message is limited to {ROW_BYTES_MAX} bytes until the cluster's upgrade is finished"
+        ));
+    }
+    Ok(())
 }
 
 /// A write precondition, given the position of the newest write ([`ShardState::last_write_position`]). It

@@ -188,26 +188,23 @@ pub async fn local_page<T: PagedRow>(
     limit: usize,
     first: impl Fn(&ShardState) -> Result<Vec<T>, StateError>,
 ) -> Result<NodePage<T>, String> {
-    let (mut sorted_rows, mut shards) = (BTreeMap::new(), Vec::new());
+    let (mut sorted_rows, mut shards) = (BTreeMap::<T::SortKey, T>::new(), Vec::new());
     for shard in server.cluster.view().map.shards() {
         let Ok(permit) = server.cluster.enter(shard) else { continue };
         let Some(state) = server.cluster.state(shard, permit.epoch()) else { continue };
         let rows = first(&state).map_err(|error| error.to_string())?;
         sorted_rows.extend(rows.into_iter().map(|row| (row.sort_key(), row)));
-        while sorted_rows.len() > limit {
-            sorted_rows.pop_last();
-        }
+        // Keep one page, so that memory does not grow with the number of shards.
+        let (mut count, mut bytes) = (0, 0);
+        sorted_rows.retain(|_, row| {
+            let has_room = count < limit && bytes < PAGE_BYTES;
+            count += 1;
+            bytes += row.bytes();
+            has_room
+        });
         shards.push(shard);
         // Each scan may hit the disk.
         tokio::task::yield_now().await;
     }
-    let (mut bytes, mut rows) = (0, Vec::new());
-    for row in sorted_rows.into_values() {
-        bytes += row.bytes();
-        rows.push(row);
-        if bytes >= PAGE_BYTES {
-            break;
-        }
-    }
-    Ok(NodePage { rows, shards })
+    Ok(NodePage { rows: sorted_rows.into_values().collect(), shards })
 }

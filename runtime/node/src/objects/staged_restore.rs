@@ -4,6 +4,8 @@ use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use shardloom_api::objects::{StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
+use shardloom_objects::extract::is_shared_row;
+use shardloom_protocol::batch::ROW_BYTES_MAX;
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
 
@@ -11,6 +13,7 @@ use super::inspect::object_scoped_workload;
 use super::internal_call::{restore_point, run, run_audited};
 use crate::access::AuthorizedAction;
 use crate::calls::request::CallKind;
+use crate::cluster::state::check_large_rows;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -29,6 +32,10 @@ pub async fn run_request(
     rows: Vec<StateRow>,
 ) -> Result<StagedRestoreResult, Problem> {
     object_scoped_workload(server, name)?;
+    // The switch could not write such a row, and a committed restore cannot be cancelled.
+    let is_large = |row: &StateRow| is_shared_row(&row.key) && row.value.len() > ROW_BYTES_MAX;
+    check_large_rows(server.cluster.view().format_level, || rows.iter().any(is_large))
+        .map_err(|reason| Problem::new(Code::BodyTooLarge, reason))?;
     let action = to_action(&query, rows).map_err(|reason| Problem::new(Code::BadRequest, reason))?;
     let (key, kind) = (&query.key, CallKind::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
     if query.step != StagedRestoreStep::Commit {

@@ -183,7 +183,10 @@ impl Cluster {
                 vec![TimerName { key, name: &format!("t{given_up}") }.write(Some(&timer)).unwrap()]
             }
             Step::Send((receiver, to)) => {
-                let (from, method) = (key.to_owned(), "m".to_owned());
+                let (from, method, mut text) = (key.to_owned(), "m".to_owned(), text);
+                if now % 8 == 0 {
+                    text.resize(shardloom_protocol::batch::ROW_BYTES_MAX + 1, b' ');
+                }
                 let message = SentMessage { from, to: to.into(), method, body: text.into(), known: 0 };
                 let staged = key_layout::KeySpace::outbox(receiver).key(&0_u32.to_be_bytes());
                 assert!(StagedMessage::from_row(&staged).is_some());

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
+use shardloom_protocol::batch::{LARGE_ROW_BYTES_MAX, ROW_BYTES_MAX};
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::protocol::rules::{Rule, Rules};
@@ -11,7 +12,6 @@ use super::staging_area::StagingArea;
 use super::steps::into_batches;
 use super::{RestoreMarker, RestorePhase, marker_removal, quota};
 use crate::extract::is_valid_row;
-use crate::inbox::ROW_BYTES_MAX;
 use crate::key_layout::BUCKET_NAME_BYTES_MAX;
 use crate::limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::parts::PART_BYTES;
@@ -233,6 +233,7 @@ fn check_row(key: &str, row: &Bytes, value: &[u8]) -> Result<(), RestoreError> {
         Some(RowKind::Value | RowKind::BucketValue) => VALUE_BYTES_MAX as usize,
         // Renumbering can lengthen a record.
         Some(RowKind::Reply) => PART_BYTES,
+        Some(RowKind::MessagePending | RowKind::MessageDeadLetter | RowKind::MessageMark) => LARGE_ROW_BYTES_MAX,
         _ => ROW_BYTES_MAX,
     };
     let reason = if !is_valid_row(key, row, value) {

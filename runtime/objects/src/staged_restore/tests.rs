@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use proptest::prelude::*;
+use shardloom_protocol::batch::{LARGE_ROW_BYTES_MAX, LARGE_ROWS_BYTES_MAX, ROW_BYTES_MAX, large_row_bytes};
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::shard_file::StateRow;
@@ -17,7 +18,7 @@ use crate::expiry::{self, ttl_row};
 use crate::expiry_index::with_expiry;
 use crate::extract::shared_marker;
 use crate::extract_reader::extract_all;
-use crate::limits::{ENTRY_BYTES_MAX, VALUE_BYTES_MAX};
+use crate::limits::{ENTRY_BYTES_MAX, MESSAGE_BYTES_MAX, VALUE_BYTES_MAX};
 use crate::memory::MemoryState;
 use crate::messages::{self, DEAD_LETTER, InboxMessage, PENDING};
 use crate::parts::{self, PART_BYTES, Parts, SplitBatch};
@@ -58,10 +59,15 @@ struct Shard {
 
 impl Shard {
     fn log(&mut self, batch: Vec<Write>) {
-        assert!(parts::total_bytes(&batch) + 6 * batch.len() < ENTRY_BYTES_MAX as usize);
+        let mut large_bytes = 0;
         for Write { key, value } in &batch {
-            assert!(key.len() <= 2 << 10 && value.as_ref().map_or(0, Bytes::len) <= inbox::ROW_BYTES_MAX);
+            let bytes = large_row_bytes(key, value.as_ref());
+            let bytes_max = if bytes > 0 { LARGE_ROW_BYTES_MAX } else { ROW_BYTES_MAX };
+            assert!(key.len() <= 2 << 10 && value.as_ref().map_or(0, Bytes::len) <= bytes_max);
+            large_bytes += bytes;
         }
+        assert!(large_bytes <= LARGE_ROWS_BYTES_MAX);
+        assert!(parts::total_bytes(&batch) - large_bytes + 6 * batch.len() < ENTRY_BYTES_MAX as usize);
         self.rows.apply(batch);
         if let Some(history) = &mut self.history {
             history.push(self.rows.clone());
@@ -118,8 +124,13 @@ impl Shard {
             self.write(vec![TimerName { key, name: &name(number) }.write(Some(&timer)).unwrap()]);
         }
         for number in 0..contents.messages {
-            // The second message is staged in chunks.
-            let padding = " ".repeat(if number == 1 { PART_BYTES } else { 0 });
+            // The second message is staged in chunks, and some later ones are also large rows.
+            let padding = " ".repeat(match number {
+                1 => PART_BYTES,
+                3 => 2 * ROW_BYTES_MAX,
+                4..=6 => MESSAGE_BYTES_MAX,
+                _ => 0,
+            });
             let (method, headers, body) =
                 (String::new(), Vec::new(), format!("{version} {number}{padding}").into());
             let message = InboxMessage { from: None, method, headers, body, ticket: None, trouble: None };
@@ -474,7 +485,7 @@ fn rows_that_the_switch_could_not_write_are_rejected() {
         (timer(KEY), b"not a timer".to_vec(), "is invalid"),
         (vec![0; 1_300].into(), Vec::new(), "has a key of 1300 bytes"),
         (Bytes::from_static(b"\0v"), vec![0; VALUE_BYTES_MAX as usize + 1], "has a value of"),
-        (messages::row(PENDING, KEY, 1), vec![0; inbox::ROW_BYTES_MAX + 1], "has a value of"),
+        (messages::row(PENDING, KEY, 1), vec![0; LARGE_ROW_BYTES_MAX + 1], "has a value of"),
     ];
     let mut shard = Shard::default();
     shard.restore(1, &[RestoreAction::Begin { ttl_ms: TTL_MS }]);

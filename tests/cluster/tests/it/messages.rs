@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Result, bail, ensure};
+use shardloom_api::messages::Messages;
 use shardloom_harness::ClusterOptions;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 
@@ -126,6 +127,116 @@ fn check_crashes(scope: &str) {
             })?;
             ensure!(notes == lines, "{receiver}: {notes}");
         }
+        Ok(())
+    });
+}
+
+/// Body sizes around the limits of a timer's body, of an ordinary row, and of a message.
+const LARGE_BYTES: [usize; 5] = [1 << 20, (48 << 10) + 1, 10, 60 << 10, 300_000];
+
+/// Sends a body of each size to `to`, alternately from a handler and from the CLI. Returns the expected notes.
+fn send_large_messages(cluster: &Cluster, to: &str, first_sender: usize) -> Result<String> {
+    let mut notes = String::new();
+    for (number, bytes) in LARGE_BYTES.into_iter().enumerate() {
+        let body = format!("{number}{to}").repeat(bytes)[..bytes].to_owned();
+        if (number + first_sender).is_multiple_of(2) {
+            call_text(cluster, "sender", "send", &format!("- {to} note {body}"))?;
+        } else {
+            let file = cluster.directory().join("body");
+            std::fs::write(&file, &body)?;
+            cluster.cli(&["send", "w", to, "note", "--body", &format!("@{}", file.display())])?;
+        }
+        notes += &format!("{body}\n");
+    }
+    Ok(notes)
+}
+
+/// Waits until `key` has noted exactly these lines. Messages of different senders arrive in any order.
+fn wait_for_notes(cluster: &Cluster, key: &str, expected: &str) -> Result<()> {
+    let sorted = |notes: &str| {
+        let mut lines = Vec::from_iter(notes.lines().map(str::to_owned));
+        lines.sort();
+        lines
+    };
+    cluster.wait("the notes", WAIT_TIMEOUT, |cluster| {
+        let notes = call_text(cluster, key, "notes", "")?;
+        ensure!(sorted(&notes) == sorted(expected), "{key} has {} of {} bytes", notes.len(), expected.len());
+        Ok(())
+    })
+}
+
+/// Waits until the listing of `key` has messages of these sizes, in ascending order.
+fn wait_for_listing(cluster: &Cluster, key: &str, flags: &[&str], sizes: &[usize]) -> Result<()> {
+    cluster.wait("the listed messages", WAIT_TIMEOUT, |cluster| {
+        let listing = cluster.cli(&[&["messages", "w", key, "--json"], flags].concat())?;
+        let listing: Messages = serde_json::from_str(&listing)?;
+        let mut listed = Vec::from_iter(listing.messages.iter().map(|message| message.body.len()));
+        listed.sort_unstable();
+        ensure!(listed == sizes, "{key} has messages of {listed:?} bytes");
+        Ok(())
+    })
+}
+
+#[test]
+fn large_messages_survive_moves_restores_and_retries() {
+    with_cluster(options(), |cluster| {
+        cluster.wait_for_format_level()?;
+        cluster.deploy("posted", "w", &["--state-scope", "object"])?;
+        let largest = "x".repeat(1 << 20);
+        let from_handler =
+            cluster.call(0, "w", "sender", "send", format!("- ada note {largest}x").as_bytes())?;
+        let from_client =
+            cluster.request(0, "POST", "/v1/send/w/ada?method=note").body(format!("{largest}x")).send()?;
+        ensure!(from_client.status == 413);
+        for reply in [from_handler, from_client] {
+            let expected = r#"the message "note" to "ada" in w has a body of 1048577 bytes"#;
+            ensure!(reply.text().replace('\\', "").contains(expected), "{}", reply.text());
+        }
+        call_text(cluster, "sender", "send", &format!("- dead refuse {largest}"))?;
+        wait_for_listing(cluster, "dead", &["--dead-letters"], &[1 << 20])?;
+        // This one fails until `late` has the note `ready`.
+        call_text(cluster, "sender", "send", &format!("- late once {largest}"))?;
+        cluster.wait("a failed attempt", WAIT_TIMEOUT, |cluster| {
+            let listing: Messages =
+                serde_json::from_str(&cluster.cli(&["messages", "w", "late", "--json"])?)?;
+            ensure!(listing.messages.iter().any(|message| message.trouble.is_some()));
+            Ok(())
+        })?;
+        call_text(cluster, "late", "note", "ready")?;
+
+        cluster.cli(&["pause", "w"])?;
+        let notes = [
+            ("ada", send_large_messages(cluster, "ada", 0)?),
+            ("bob", send_large_messages(cluster, "bob", 1)?),
+        ];
+        let mut sizes = LARGE_BYTES;
+        sizes.sort_unstable();
+        wait_for_listing(cluster, "ada", &[], &sizes)?;
+        let backup = cluster.directory().join("backup").display().to_string();
+        cluster.cli(&["backup", &backup])?;
+        let check_delivery = |cluster: &Cluster| {
+            cluster.cli(&["resume", "w"])?;
+            notes.iter().try_for_each(|(key, notes)| wait_for_notes(cluster, key, notes))?;
+            wait_for_notes(cluster, "late", &format!("ready\n{largest}\n"))?;
+            wait_for_listing(cluster, "dead", &["--dead-letters"], &[1 << 20])
+        };
+        let owner = cluster.owner_of(&cluster.call(0, "w", "ada", "get", b"")?.ensure_ok()?)?;
+        cluster.terminate(owner)?;
+        cluster.wait_until_served(WAIT_TIMEOUT)?;
+        check_delivery(cluster)?;
+
+        with_cluster(
+            ClusterOptions::new(1).map(|options| ClusterOptions { shards: 3, ..options }),
+            |other| {
+                other.wait_for_format_level()?;
+                other.cli(&["restore", &backup])?;
+                check_delivery(other)?;
+                other.cli(&["erase", "w", "dead", "--yes"])?;
+                wait_for_listing(other, "dead", &["--dead-letters"], &[])?;
+                other.cli(&["restore", &backup, "--workload", "w", "--key", "dead", "--yes"])?;
+                wait_for_listing(other, "dead", &["--dead-letters"], &[1 << 20])
+            },
+        );
         Ok(())
     });
 }

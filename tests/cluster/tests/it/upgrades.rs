@@ -134,6 +134,31 @@ fn expect_too_old(cluster: &mut Cluster, node: usize, outcomes: &[(i32, &str)]) 
 }
 
 #[test]
+fn large_messages_wait_for_the_last_node() {
+    with_cluster(older_options(2), |cluster| {
+        cluster.deploy("posted", "w", &["--state-scope", "object"])?;
+        let body = "x".repeat(100_000);
+        for node in 0..2 {
+            cluster.terminate(node)?;
+            start_newer(cluster, node)?;
+            if node == 1 {
+                wait_for_latest_format_level(cluster)?;
+            }
+            // Both builds own some of these keys.
+            for key in 0..8 {
+                let send = cluster.request(0, "POST", &format!("/v1/send/w/{key}?method=who"));
+                let from_client = send.body(body.clone()).send()?;
+                let from_handler =
+                    cluster.call(0, "w", &key.to_string(), "send", format!("- a who {body}").as_bytes())?;
+                let statuses = [from_client.status, from_handler.status];
+                ensure!(statuses == [[413, 400], [202, 200]][node], "{statuses:?}: {}", from_handler.text());
+            }
+        }
+        Ok(())
+    });
+}
+
+#[test]
 fn rolling_upgrade_fails_no_call() {
     with_cluster(older_options(3), |cluster| {
         wait_for_level(cluster, OLDER)?;

@@ -8,6 +8,7 @@ use shardloom_objects::key_layout::{KeySpace, OUTBOX};
 use shardloom_objects::messages::{Channel, SentMessage, encode};
 use shardloom_objects::outbox::{self, DeliveryBatch, MessageNamer, UNROUTABLE};
 use shardloom_objects::timer_scheduler::WorkloadShard;
+use shardloom_protocol::batch::ROW_BYTES_MAX;
 use shardloom_sharding::ids::{Position, ShardId};
 
 use super::operator::ControlState;
@@ -54,7 +55,9 @@ impl MessageSimulation {
         for index in 0..self.random.range(1, 2) as u32 {
             self.last_message += 1;
             messages.push(TrackedMessage { number: self.last_message, from, to });
-            let body = vec![0; *self.random.pick(&[0, 0, 0, outbox::DELIVERY_TIMEOUT.1])].into();
+            let body =
+                vec![0; *self.random.pick(&[0, 0, 0, 0, 0, 0, outbox::DELIVERY_TIMEOUT.1, ROW_BYTES_MAX])]
+                    .into();
             let [from, to, method] = [from, to, self.last_message].map(|number| number.to_string());
             let row = encode(&SentMessage { from, to, method, body, known: self.control.index })?;
             writes.push(Write {

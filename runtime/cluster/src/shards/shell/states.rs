@@ -13,7 +13,8 @@ use crate::shards::state::{Compaction, ReplayedState, StateCopy, StateError, Sta
 /// The number of states opened per blocking task. Earlier groups are served while later ones are still
 /// opening.
 const OPEN_GROUP_SIZE: usize = 64;
-/// The size of the batches in one event, which become one submission and one message.
+/// The size of the batches in one event, which become one submission and one message. A larger batch has its
+/// own event.
 const EVENT_BYTES_MAX: usize = 1 << 20;
 
 /// A shard that waits to be served.
@@ -37,12 +38,12 @@ impl Shell {
         }
         let (mut batches, mut bytes) = (Vec::new(), 0);
         for Submission { at, batch } in submissions {
-            bytes += batch.len();
-            batches.push((at, batch));
-            if bytes >= EVENT_BYTES_MAX {
+            if bytes > 0 && bytes + batch.len() > EVENT_BYTES_MAX {
                 self.node_step(NodeEvent::Batches { batches: std::mem::take(&mut batches) });
                 bytes = 0;
             }
+            bytes += batch.len();
+            batches.push((at, batch));
         }
         if !batches.is_empty() {
             self.node_step(NodeEvent::Batches { batches });

@@ -4,11 +4,10 @@ use std::time::Duration;
 
 /// The maximum key size. Keys are stored in the database's indexes, which must stay small.
 pub const KEY_BYTES_MAX: usize = 2 << 10;
-/// The maximum size of a row's value. A read loads a whole row, and replicas of earlier releases cannot store
-/// more.
-pub const VALUE_BYTES_MAX: usize = 60 << 10;
-/// The maximum encoded size of one call's batch. It must fit in one message between nodes together with other
-/// batches.
+/// The maximum size of a row's value, except in the large row of a message.
+pub const VALUE_BYTES_MAX: usize = shardloom_protocol::batch::ROW_BYTES_MAX;
+/// The maximum encoded size of one call's batch, without the values of large rows. It must fit in one message
+/// between nodes together with other batches.
 pub const BATCH_BYTES_MAX: usize = 1 << 20;
 
 /// The number of recent replies per shard that replicas store, for callers whose owner failed before

@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use shardloom_protocol::batch::{BatchError, LoggedBatch, WORKLOAD_BYTES_MAX, WriteBatch};
+use shardloom_protocol::batch::{LARGE_ROW_BYTES_MAX, LARGE_ROWS_BYTES_MAX, large_row_bytes, BatchError, LoggedBatch, WORKLOAD_BYTES_MAX, WriteBatch};
 use shardloom_sharding::ids::{Position, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::requests::RequestStatus;
@@ -464,10 +464,15 @@ fn check_limits(batch: &WriteBatch) -> Result<(), BatchWriteError> {
     };
     for change in &batch.changes {
         check_size("a key", change.key.len(), KEY_BYTES_MAX)?;
-        check_size("a value", change.value.as_ref().map_or(0, Bytes::len), VALUE_BYTES_MAX)?;
+        match large_row_bytes(&change.key, change.value.as_ref()) {
+            0 => check_size("a value", change.value.as_ref().map_or(0, Bytes::len), VALUE_BYTES_MAX)?,
+            bytes => check_size("a message with its headers", bytes, LARGE_ROW_BYTES_MAX)?,
+        }
     }
+    let large_bytes = batch.large_rows_bytes();
+    check_size("a batch of large messages", large_bytes, LARGE_ROWS_BYTES_MAX)?;
     let reply = batch.reply.as_ref().map_or(0, Bytes::len);
     // A reply that is too large is not logged, so it does not count.
     let bytes = batch.encoded_bytes() - if reply > REPLY_STORED_BYTES_MAX { reply } else { 0 };
-    check_size("a batch of writes", bytes, BATCH_BYTES_MAX)
+    check_size("a batch of writes", bytes - large_bytes, BATCH_BYTES_MAX)
 }

@@ -11,13 +11,15 @@ use shardloom_objects::outbox::channel_id;
 use shardloom_objects::timer_scheduler::WorkloadShard;
 use shardloom_protocol::batch::Change;
 use shardloom_sharding::ids::ShardId;
-use tokio::sync::Notify;
+use tokio::sync::{Notify, Semaphore};
 
 use super::location_set::LocationSet;
 
 /// The maximum number of channels with a delivery in flight: enough to hide commit latency, but few compared
 /// with the node's calls.
 const CHANNELS_MAX: usize = 256;
+/// The maximum number of those deliveries that have a large row. Each holds about 3 MiB of memory.
+const LARGE_DELIVERIES_MAX: usize = 16;
 
 /// The channels with undelivered messages, and the locations that may have dead letters.
 #[derive(Debug)]
@@ -25,6 +27,8 @@ pub struct DeliveryQueue {
     channels: Mutex<DeliveryScheduler>,
     started_at: Instant,
     channel_added: Notify,
+    /// The permits for deliveries that have a large row.
+    pub large_deliveries: Semaphore,
     /// Locations that may have received messages that were dead-lettered.
     pub dead_letters: LocationSet,
 }
@@ -36,6 +40,7 @@ impl Default for DeliveryQueue {
             channels,
             started_at: Instant::now(),
             channel_added: Notify::new(),
+            large_deliveries: Semaphore::new(LARGE_DELIVERIES_MAX),
             dead_letters: LocationSet::default(),
         }
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use shardloom_api::location::CallCause;
 use shardloom_host::{Request, StateError, StateView, Write};
 use shardloom_objects::inbox::{self, IncomingMessage};
+use shardloom_objects::limits::MessageSize;
 use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, row};
 use shardloom_objects::object::scope_writes;
 use shardloom_objects::replies::IdempotentCall;
@@ -61,6 +62,11 @@ impl AuthorizedCall<'_> {
         request: &GuestRequest,
         idempotent: Option<IdempotentCall>,
     ) -> CallCompletion {
+        let GuestRequest { key, method, body, .. } = request;
+        let size = MessageSize { workload: &self.workload.name, key, method, body_bytes: body.len() };
+        if let Err(rejection) = size.check() {
+            return self.fail(Problem::new(Code::BodyTooLarge, rejection.to_string()));
+        }
         let is_bound = !self.workload.spec.callers.is_default();
         let id = message_ids::derive(self.call.id, is_bound);
         let ticket = message_ids::ticket(id, self.run.caller().as_deref());
@@ -164,14 +170,14 @@ impl ShardTask {
             }
         };
         let request = message_request(workload, key, &message);
+        let stored_call = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
         let result = match self.authorize_message(&cx.run, &message) {
-            Ok(()) => self.run_stored(cx, request, view).await,
+            Ok(()) => self.run_stored(cx, stored_call, request, view).await,
             Err(denied) => Some(StoredCallResult::from_error(denied.into())),
         };
         let Some(StoredCallResult { warm, answer: guest_result, writes }) = result else {
             return cx.complete_aborted();
         };
-        let stored_call = StoredCall { cause: CallCause::Message, method: &message.method, attempt };
         let classification = self.classify_attempt(workload, stored_call, &guest_result, warm.as_ref());
         let Some((run, reason)) = classification else {
             return cx.complete(Ok(LogEffect::Unchanged), guest_result);

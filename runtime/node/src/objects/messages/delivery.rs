@@ -28,13 +28,22 @@ const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Moves the oldest messages out of a channel. An error means that none has left it.
 pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<DeliveryProgress, BlockReason> {
-    let view = server.cluster.view();
-    let Some(handle) = state_handle(server, &view, &channel.from)? else {
-        return Ok(DeliveryProgress::Empty);
-    };
     let (from, to) = (&*channel.from.workload, &*channel.to);
-    let own_origin = view.origin_of(from);
-    let mut next = DeliveryBatch::oldest(AllRules, &*handle.view, channel, own_origin)?;
+    let mut permit = None;
+    let (view, handle, own_origin, mut next) = loop {
+        let view = server.cluster.view();
+        let Some(handle) = state_handle(server, &view, &channel.from)? else {
+            return Ok(DeliveryProgress::Empty);
+        };
+        let own_origin = view.origin_of(from);
+        let oldest = DeliveryBatch::oldest(AllRules, &*handle.view, channel, own_origin)?;
+        if permit.is_some() || !oldest.as_ref().is_some_and(DeliveryBatch::is_large) {
+            break (view, handle, own_origin, oldest);
+        }
+        // Do not hold the batch in memory during the wait.
+        drop(oldest);
+        permit = Some(server.router.follow_up.deliveries.large_deliveries.acquire().await);
+    };
     let mut unroutable = None;
     while let Some(message_batch) = next {
         if view.restores.holds(from) || view.restores.holds(to) {

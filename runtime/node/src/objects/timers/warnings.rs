@@ -18,6 +18,8 @@ use crate::view::View;
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 /// Maximum number of rows counted per workload and shard. An exact count above this is not useful.
 const COUNTED_ROWS_MAX: usize = 1_000;
+/// Approximate bytes of those rows, which the count loads.
+const COUNTED_BYTES_MAX: usize = 64 << 20;
 
 /// Collects timer warnings from all live nodes.
 pub async fn collect(server: &NodeServer, view: &View) -> Vec<String> {
@@ -84,7 +86,7 @@ pub fn count_rows(server: &NodeServer, locations: &LocationSet, kind: u8) -> BTr
         let state = server.cluster.state(location.shard, server.cluster.serving_epoch(location.shard)?)?;
         Some(
             state
-                .scan(&location.workload, &[kind], Some(&[kind + 1]), COUNTED_ROWS_MAX, usize::MAX)
+                .scan(&location.workload, &[kind], Some(&[kind + 1]), COUNTED_ROWS_MAX, COUNTED_BYTES_MAX)
                 .ok()?
                 .len(),
         )

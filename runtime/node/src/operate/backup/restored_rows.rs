@@ -14,7 +14,7 @@ use shardloom_protocol::shard_file::decode_rows;
 use shardloom_sharding::ids::{Position, ShardId};
 
 use super::INTERNAL_PREFIX;
-use crate::cluster::state::{ShardState, ShardWriteError, batch};
+use crate::cluster::state::{ShardState, ShardWriteError, batch, check_large_rows};
 use crate::server::NodeServer;
 use crate::view::View;
 
@@ -50,6 +50,8 @@ impl<'a> RestoreWriter<'a> {
         check: impl Fn(&View) -> Result<(), String>,
     ) -> Result<(), TransferError> {
         for batch in batches {
+            check_large_rows(self.server.cluster.view().format_level, || batch.large_rows_bytes() > 0)
+                .map_err(TransferError::Refused)?;
             loop {
                 // The order matters: see the module doc.
                 let last = self.state.last_write_position();

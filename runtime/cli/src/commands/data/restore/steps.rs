@@ -26,7 +26,7 @@ use crate::shard_work::{is_transient, with_retry};
 use crate::upload::upload_bytes;
 use crate::{output, progress};
 
-/// Size of the rows in one request, below a node's body limit.
+/// Size of the rows in one request, below a node's body limit. A larger message has its own request.
 const BATCH_BYTES: usize = 768 << 10;
 
 /// Maximum number of workloads named in one line, so that a long list does not hide other output.
@@ -57,6 +57,8 @@ pub(crate) struct RestoreFollowUp {
     pub(crate) paused: Vec<String>,
     /// Whether workloads outside the restore are paused too, which `resume --all` would resume.
     has_other_paused: bool,
+    /// The application that was restored, if the command selected one.
+    pub(crate) application: Option<String>,
     /// Workloads that were restored without a deployed version.
     undeployed: Vec<String>,
     /// Secrets that each workload had when it was backed up, but lacks in this cluster.
@@ -243,7 +245,13 @@ impl VerifiedBackup {
                 .retain(|name| existing_secrets.iter().all(|secret| secret.missing || secret.name != *name));
             names.contains_key(workload) && !secret_names.is_empty()
         });
-        RestoreFollowUp { paused, has_other_paused: !other_paused.is_empty(), undeployed, missing_secrets }
+        RestoreFollowUp {
+            paused,
+            has_other_paused: !other_paused.is_empty(),
+            application: None,
+            undeployed,
+            missing_secrets,
+        }
     }
 }
 
@@ -269,9 +277,10 @@ impl RestoreFollowUp {
                 )
             })
         });
-        let resume = match &self.paused[..] {
-            [] => None,
-            [workload] => Some(format!("`shardloom resume {workload}`")),
+        let resume = match (&self.paused[..], &self.application) {
+            ([], _) => None,
+            (_, Some(application)) => Some(format!("`shardloom resume --app {application}`")),
+            ([workload], _) => Some(format!("`shardloom resume {workload}`")),
             _ if self.has_other_paused => Some("`shardloom resume WORKLOAD` for each".to_owned()),
             _ => Some("`shardloom resume --all`".to_owned()),
         };
@@ -317,12 +326,13 @@ pub(crate) fn send_rows(
     };
     let (mut batch, mut bytes) = (Vec::new(), 0);
     rows(&mut |row| {
-        bytes += row.key.len() + row.value.len();
-        batch.push(row);
-        if bytes >= BATCH_BYTES {
+        let row_bytes = row.key.len() + row.value.len();
+        if !batch.is_empty() && bytes + row_bytes > BATCH_BYTES {
             bytes = 0;
             send(&mut batch)?;
         }
+        bytes += row_bytes;
+        batch.push(row);
         Ok(())
     })?;
     if !batch.is_empty() {
@@ -370,9 +380,9 @@ mod tests {
             (2, true, "for w0, w1; run `shardloom resume WORKLOAD` for each"),
         ] {
             let paused = (0..count).map(|number| format!("w{number}")).collect();
-            let (undeployed, missing_secrets) = Default::default();
-            let text =
-                RestoreFollowUp { paused, has_other_paused, undeployed, missing_secrets }.instructions();
+            let (application, undeployed, missing_secrets) = Default::default();
+            let text = RestoreFollowUp { paused, has_other_paused, application, undeployed, missing_secrets }
+                .instructions();
             assert!(text.ends_with(expected) && text.matches('\n').count() == 1, "{text}");
         }
     }
