@@ -9,6 +9,7 @@
 //! | `publish`, `hint` | `TOPIC DATA` on each line | tells these |
 //! | `ban` | a user | notes it, publishes it with the topic `banned`, and has all followers checked again |
 //! | `ask` | `WORKLOAD KEY METHOD BODY` | adds 1, asks, and answers with the answer or the error; a WORKLOAD of `-` is this one |
+//! | `consult` | as for `ask` | Reads one row of `move`, queries, and reads the other. Replies with their sum and the answer |
 //! | `who` | none | answers with who calls |
 //! | `move` | none | moves 1 from one row to another |
 //! | `sum` | a decimal, or none | reads the one row so many times, then the other, and answers with their sum |
@@ -87,7 +88,11 @@ impl Guest for Live {
                 feed::recheck("*").map_err(failed)?;
                 String::new()
             }
-            ("ask", _) => ask(&body)?,
+            ("ask", _) => change("count", 1).map(|_| ask(&body))?,
+            ("consult", _) => {
+                let (here, answer) = (number("here"), ask(&body));
+                format!("{} {answer}", here + number("there"))
+            }
             ("who", _) => from.unwrap_or("nobody").to_owned(),
             ("move", _) => change("here", -1).and(change("there", 1))?.to_string(),
             ("sum", _) => {
@@ -123,15 +128,14 @@ fn tell(lines: &str, how: fn(&str, &str) -> Result<(), feed::FeedError>) -> Resu
     Ok(String::new())
 }
 
-fn ask(body: &str) -> Result<String, Failure> {
-    change("count", 1)?;
+fn ask(body: &str) -> String {
     let mut words = body.splitn(4, ' ');
     let mut word = || words.next().unwrap_or_default();
     let (workload, key, method, body) = (word(), word(), word(), word());
-    Ok(match questions::ask(Some(workload).filter(|name| *name != "-"), key, method, body.as_bytes()) {
+    match questions::ask(Some(workload).filter(|name| *name != "-"), key, method, body.as_bytes()) {
         Ok(answer) => String::from_utf8_lossy(&answer).into_owned(),
         Err(error) => format!("{error:?}"),
-    })
+    }
 }
 
 fn note(topic: &str, data: &str) -> Result<String, Failure> {

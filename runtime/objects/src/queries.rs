@@ -17,11 +17,13 @@ pub enum InvocationKind {
     /// A call, which has no restrictions.
     #[default]
     Call,
-    /// A query from a client.
+    /// A query from a client. It may query other objects.
     ClientQuery,
-    /// A query from another object. It may not send requests to other hosts, because the writes of two
-    /// objects would wait for them.
+    /// A query from another object. It may not query or send requests to other hosts, because the writes of
+    /// two objects would wait for them.
     ObjectQuery,
+    /// A CORS preflight request. It is read-only and may not query, because anyone may send one.
+    Preflight,
 }
 
 impl InvocationKind {
@@ -31,6 +33,16 @@ impl InvocationKind {
             InvocationKind::Call => Ok(()),
             _ => Err(Rejection::NotGranted(format!("`{operation}` is not allowed in a query"))),
         }
+    }
+
+    /// Rejects a query to another object, unless the guest runs a call or a client's query (rule 39).
+    pub fn check_may_query(self) -> Result<(), Rejection> {
+        let context = match self {
+            InvocationKind::Call | InvocationKind::ClientQuery => return Ok(()),
+            InvocationKind::ObjectQuery => "a query from another object or from `shardloom query`",
+            InvocationKind::Preflight => "a preflight request",
+        };
+        Err(Rejection::NotGranted(format!("`ask` is not allowed in {context}")))
     }
 }
 

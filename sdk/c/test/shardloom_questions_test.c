@@ -112,7 +112,7 @@ static void the_test_answers_for_other_workloads(void) {
 static void a_test_asks_as_a_client(void) {
   REPLIES("bob", "put", "kept", "");
   CHECK(test_hears("bob", "get", "kept") && test_hears("eve", "get", "nothing"));
-  CHECK(test_hears("bob", "who", "a client") && test_hears("bob", "further", "refused: "));
+  CHECK(test_hears("bob", "who", "a client") && test_hears("bob", "further", "kept"));
   world_reset();
 }
 

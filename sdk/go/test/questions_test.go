@@ -121,8 +121,8 @@ func TestATestAsksAsAClient(t *testing.T) {
 	if reply, err := world.Ask(asker, "bob", "get", ""); string(reply.Body) != "kept" {
 		t.Errorf("it gets %q, %v", reply.Body, err)
 	}
-	if _, err := world.Ask(asker, "bob", "further", ""); err == nil || !strings.HasPrefix(err.Error(), "refused: ") {
-		t.Errorf("of a question within it the test hears %v", err)
+	if reply, err := world.Ask(asker, "bob", "further", ""); string(reply.Body) != "kept" {
+		t.Errorf("a nested query returned %q, %v", reply.Body, err)
 	}
 }
 

@@ -120,11 +120,11 @@ test("a grant to send is none to ask", () => {
   assert.equal(triedOf("catalog", "tea", "price"), "3");
 });
 
-test("a question of the test is answered or refused, and may neither write nor ask", () => {
+test("a question of the test is answered or refused, may not write, and may query one level deep", () => {
   assert.throws(() => world.ask(shop, "tea", "get"), { tag: "not-found" });
   assert.throws(() => world.ask(shop, "tea", "put"), /tried to write/);
   assert.equal(world.values().length, 0);
-  assert.match(world.ask(shop, "ada", "onward").text, /^refused: ./);
+  assert.match(world.ask(shop, "ada", "onward").text, /^declined: ./);
   assert.equal(world.ask(serve((request) => request.header("x-a")), "ada", "", [["x-a", "1"]]).text, "1");
 });
 

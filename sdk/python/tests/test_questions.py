@@ -139,7 +139,7 @@ class OfShardHandlers(unittest.TestCase):
         with self.assertRaisesRegex(AssertionError, "tried to write"):
             world.ask(Shop, "tea", "put")
         self.assertEqual(len(world.rows), 0)
-        self.assertRegex(world.ask(Shop, "ada", "onward").body, b"^refused: .")
+        self.assertRegex(world.ask(Shop, "ada", "onward").body, b"^declined: .")
         self.assertEqual(world.ask(serve(lambda request: request.header("x-a")), "ada", headers=[("x-a", "1")]).body, b"1")
 
     def test_a_request_tells_its_sender_its_asker_and_its_socket_apart(self) -> None:

@@ -69,7 +69,7 @@ async fn call(
 }
 
 #[tokio::test]
-async fn queries_cannot_query_or_publish() {
+async fn queries_nest_once_and_cannot_publish() {
     let echo = Arc::default();
     let output = call(&echo, InvocationKind::Call, "ask", "- b get").await;
     assert_eq!(output.result.unwrap().body, b"a asks tested b get");
@@ -78,7 +78,11 @@ async fn queries_cannot_query_or_publish() {
     );
     assert_eq!(call(&echo, InvocationKind::Call, "hint", "soon 1").await.writes, []);
     let output = call(&echo, InvocationKind::ClientQuery, "ask", "- b get").await.result.unwrap();
-    assert!(String::from_utf8_lossy(&output.body).contains("`ask` is not allowed"));
+    assert_eq!(output.body, b"a asks tested b get");
+    for kind in [InvocationKind::ObjectQuery, InvocationKind::Preflight] {
+        let output = call(&echo, kind, "ask", "- b get").await.result.unwrap();
+        assert!(String::from_utf8_lossy(&output.body).contains("`ask` is not allowed"));
+    }
     for method in ["publish", "hint"] {
         let error = call(&echo, InvocationKind::ClientQuery, method, "soon 2").await.result.unwrap_err();
         assert!(error.to_string().contains(&format!("`{method}` is not allowed")), "{error}");

@@ -161,6 +161,11 @@ impl StateHandle {
         self.shared.lock().await
     }
 
+    /// Like [`StateHandle::lock_shared_rows`], but returns `None` instead of waiting.
+    pub fn try_lock_shared_rows(&self) -> Option<MutexGuard<'_, SharedRows>> {
+        self.shared.try_lock().ok()
+    }
+
     /// Returns the data that identifies the messages of the next batch. The caller must hold the shared rows
     /// lock.
     pub fn message_naming(&self, view: &View) -> MessageNamer {

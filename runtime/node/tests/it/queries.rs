@@ -90,6 +90,35 @@ async fn queries_work_when_calls_saturate_limits() {
     .await;
 }
 
+/// More clients than an object has reader tasks query it and each other, while both objects are written.
+#[tokio::test(flavor = "multi_thread")]
+async fn mutual_and_self_queries_complete_under_writes() {
+    for (scope, busy_objects_max) in [("object", 1), ("object", 64), ("shard", 64)] {
+        let limits = Limits { busy_objects_max, ..Limits::default() };
+        let cluster = TestCluster::start_with(2, limits, long_timeouts()).await;
+        let client = cluster.client(0);
+        deploy(&client, "w", json!({ "state_scope": scope, "read_only": ["consult"] })).await;
+        let keys = [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)];
+        let writers = keys.iter().map(async |key| {
+            for number in 0..20 {
+                // With an idempotency key, the batch also needs the rows that objects share.
+                let headers = [("idempotency-key", &*number.to_string())];
+                let reply = client.call_with("w", key, "move", &headers[..number % 2], b"").await;
+                assert_eq!(reply.status, 200, "{}", reply.text());
+            }
+        });
+        let readers = (0..20).map(async |reader| {
+            for round in 0..4 {
+                let (from, to) = (&keys[reader % 2], &keys[(reader / 2 + round) % 2]);
+                assert_eq!(call(&client, from, "consult", &format!("- {to} sum")).await, "0 0", "{scope}");
+            }
+        });
+        tokio::join!(join_all(writers), join_all(readers));
+        let nested = call(&client, &keys[0], "consult", &format!("- {} consult - b get", keys[1])).await;
+        assert!(nested.starts_with("0 0 Refused(\"`ask` is not allowed in a query from"), "{nested}");
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn handler_receives_query_errors() {
     let (cluster, key, _) = start_live_cluster().await;

@@ -116,7 +116,7 @@ fn test_can_query_as_client() {
     assert_eq!(shard.ask("bob", "get", "").unwrap().body, b"kept");
     assert_eq!(shard.ask("eve", "get", ""), Err(Failure::not_found("nothing")));
     assert_eq!(shard.ask_with("bob", "who", &[("x-a", "1")], "").unwrap().body, br#"Client Some("1")"#);
-    assert!(shard.ask("bob", "further", "").unwrap_err().text().starts_with("refused: "));
+    assert_eq!(shard.ask("bob", "further", "").unwrap().body, b"kept");
 }
 
 #[test]

@@ -7,7 +7,7 @@ use shardloom_objects::timers::EXPIRY_TIMER_NAME;
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::call::CallContext;
-use super::query_lock::{ObjectLock, RunningCallGuard};
+use super::query_lock::{ClientQueryGuard, ObjectLock, QueryTier, RunningCallGuard};
 use super::reply::empty_reply;
 use super::write::{CallChanges, HistoryMode};
 use crate::calls::request::CallKind;
@@ -24,19 +24,26 @@ pub(super) async fn expire_for_call(
 }
 
 /// Deletes expired values before a query, unless a call is running. That call has already swept, and its
-/// values must not disappear while it runs.
-pub(super) async fn expire_for_query(
+/// values must not disappear while it runs. An internal query treats a client's query in the same way, so a
+/// query that may make one must hold the returned guard.
+pub(super) async fn expire_for_query<'a>(
     cx: &CallContext<'_>,
-    object: &ObjectLock,
-) -> Result<(), ShardWriteError> {
-    if !cx.handle.may_expire()? {
-        return Ok(());
-    }
-    let _guard = object.lock_sweep().await;
-    if !object.is_running() && !Erasure::new(cx.key()).is_in_progress(&*cx.handle.view)? {
+    object: &'a ObjectLock,
+) -> Result<Option<ClientQueryGuard<'a>>, ShardWriteError> {
+    let tier = QueryTier::of(&cx.input.kind);
+    let guard = match tier {
+        QueryTier::Client => Some(object.lock_sweep().await),
+        QueryTier::Internal if cx.handle.may_expire()? => object.lock_sweep_unless_queried().await,
+        QueryTier::Internal => None,
+    };
+    if guard.is_some()
+        && cx.handle.may_expire()?
+        && !object.is_running()
+        && !Erasure::new(cx.key()).is_in_progress(&*cx.handle.view)?
+    {
         expire(cx).await?;
     }
-    Ok(())
+    Ok((tier == QueryTier::Client).then(|| object.mark_client_query()))
 }
 
 async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {

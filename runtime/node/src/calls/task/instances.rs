@@ -13,6 +13,7 @@ use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
+use super::query_lock::QueryTier;
 use crate::calls::cpu_queue::CpuQueue;
 use crate::view::WorkloadRevision;
 
@@ -36,6 +37,8 @@ struct WorkloadPool<I> {
     /// Queries have separate permits, because the calls that hold all call permits may be waiting for a query
     /// (rule 39).
     query_permits: Arc<Semaphore>,
+    /// For the same reason, internal queries do not share the permits of clients' queries.
+    internal_query_permits: Arc<Semaphore>,
     /// Interrupts have separate permits, because they must not wait for the calls of other objects.
     interrupt_permits: Arc<Semaphore>,
     cpu_queue: Arc<CpuQueue>,
@@ -90,8 +93,13 @@ impl<I> InstancePool<I> {
     }
 
     /// Like [`Self::acquire`], for a query. It has the same cancel safety.
-    pub async fn acquire_for_query(&self, workload: &str) -> Option<OwnedSemaphorePermit> {
-        self.acquire_from(workload, |pool| &pool.query_permits, true).await
+    pub async fn acquire_for_query(&self, workload: &str, tier: QueryTier) -> Option<OwnedSemaphorePermit> {
+        match tier {
+            QueryTier::Client => self.acquire_from(workload, |pool| &pool.query_permits, true).await,
+            QueryTier::Internal => {
+                self.acquire_from(workload, |pool| &pool.internal_query_permits, true).await
+            }
+        }
     }
 
     /// Like [`Self::acquire`], for an interrupt. It has the same cancel safety.
@@ -114,11 +122,12 @@ impl<I> InstancePool<I> {
             match workloads.get(workload) {
                 Some(pool) => queues(pool),
                 None => {
-                    let [call_permits, query_permits, interrupt_permits] =
-                        [(); 3].map(|()| Arc::new(Semaphore::new(self.concurrent_calls_max)));
+                    let [call_permits, query_permits, internal_query_permits, interrupt_permits] =
+                        [(); 4].map(|()| Arc::new(Semaphore::new(self.concurrent_calls_max)));
                     let pool = WorkloadPool {
                         call_permits,
                         query_permits,
+                        internal_query_permits,
                         interrupt_permits,
                         cpu_queue: Arc::default(),
                         idle: VecDeque::new(),

@@ -56,7 +56,7 @@ pub(crate) mod warm_instance;
 mod write;
 
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use shardloom_cluster::shards::state::PriorOutcome;
@@ -68,7 +68,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::TaskTracker;
 
 pub use self::call::QueuedCall;
-use self::call::{CallContext, CallParts};
+use self::call::{CallContext, CallParts, StoredCallRecord};
 use self::commit_latency::CommitLatency;
 use self::erasure::ErasureProgress;
 pub use self::erasure::ROWS_DELETED_HEADER;
@@ -87,6 +87,7 @@ use super::follow_up::FollowUp;
 use super::outcome::CallOutcome;
 use super::records::load_meter::Usage;
 use super::records::loads::LoadCounter;
+use super::records::method_counts::MethodIndex;
 use super::records::version_counts::{CallTracker, VersionCounters, VersionCounts};
 use super::records::{CallRecorder, CallRecords};
 use super::request::{Attempt, CallKind, CallRequest};
@@ -249,8 +250,8 @@ impl ShardTask {
         match call.workload.spec.state_scope {
             // A cancelled call must not delay those behind it.
             _ if !call.cancel_handle.is_queued() => (None, 0),
-            _ if call.query.is_some() => {
-                self.gate.release_while(pin!(instances.acquire_for_query(name))).await
+            _ if let Some(query) = &call.query => {
+                self.gate.release_while(pin!(instances.acquire_for_query(name, query.tier))).await
             }
             _ if call.is_interrupt => {
                 self.gate.release_while(pin!(instances.acquire_for_interrupt(name))).await
@@ -339,8 +340,8 @@ impl ShardTask {
         }
         let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.kind);
         let mut tracker = self.track_call(&workload, recorder, started_at);
-        let parts = CallParts::default();
-        let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle, parts };
+        let (parts, stored) = (CallParts::default(), OnceLock::new());
+        let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle, parts, stored };
         let mut gate = std::mem::take(&mut self.gate);
         let (mut cpu, damaged_reads) = (Duration::ZERO, handle.state.damaged_reads());
         let (mut completion, mut released_count) =
@@ -378,6 +379,15 @@ impl ShardTask {
         let gated_at = Instant::now();
         if workload.spec.state_scope == StateScope::Object {
             self.return_instance(&cx, upto);
+        }
+        match cx.stored.into_inner() {
+            Some(StoredCallRecord { method, trace }) => {
+                tracker.method = method;
+                if let Some((span, _)) = trace.map(|trace| *trace) {
+                    tracker.recorder.set_span(span);
+                }
+            }
+            None => tracker.method = tracker.counts.methods.find(&input.request.method),
         }
         tracker.failure = self.take_failure_report(&workload, input, &outcome, gated_at >= call.deadline);
         tracker.recorder.record_phases(
@@ -433,7 +443,7 @@ impl ShardTask {
             None => self.context.version_counts.for_version(workload),
         };
         self.counts = Some(Arc::clone(&counts));
-        CallTracker { counts, recorder, started_at, failure: None }
+        CallTracker { counts, recorder, method: MethodIndex::default(), started_at, failure: None }
     }
 
     /// Returns the version that runs on this shard according to the latest applied state, which may be newer

@@ -7,7 +7,7 @@ use shardloom_objects::staged_restore::{handle_timeout, next_step, patch};
 use tokio::sync::RwLockReadGuard;
 
 use super::call::CallContext;
-use super::query_lock::ObjectLock;
+use super::query_lock::{ObjectLock, QueryTier};
 use super::reply::empty_reply;
 use super::staged_restore::{run_step, staging_changes};
 use super::write::{CallChanges, HistoryMode};
@@ -57,7 +57,7 @@ impl CallContext<'_> {
     /// it.
     pub(super) async fn lock_for_query<'a>(&self, object: &'a ObjectLock) -> RwLockReadGuard<'a, ()> {
         loop {
-            let guard = object.read().await;
+            let guard = object.read(QueryTier::of(&self.input.kind)).await;
             if self.handle.is_patching(self.key()) != Ok(true) || Instant::now() >= self.call.deadline {
                 return guard;
             }

@@ -59,9 +59,10 @@ impl ShardTask {
             _ => &QuerySource::Client,
         };
         let complete_with_error = |error| cx.complete(Err(error), Ok(Ok(empty_reply())));
-        if let Err(error) = expire_for_query(cx, object).await {
-            return complete_with_error(error);
-        }
+        let _running = match expire_for_query(cx, object).await {
+            Ok(running) => running,
+            Err(error) => return complete_with_error(error),
+        };
         let warm = match self.acquire_instance(cx).await {
             Ok(warm) => warm,
             Err(problem) => return cx.fail(problem),

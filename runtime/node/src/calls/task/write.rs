@@ -26,7 +26,7 @@ use crate::calls::lookup::shard_of;
 use crate::calls::outcome::encode_for_log;
 use crate::calls::shared_rows::{SharedRows, UNDELIVERED_MAX};
 use crate::calls::state_handles::StateHandle;
-use crate::cluster::state::{ShardWriteError, to_changes};
+use crate::cluster::state::{ShardWriteError, check_large_rows, to_changes};
 use crate::guests;
 use crate::view::View;
 
@@ -122,7 +122,7 @@ impl CallContext<'_> {
         let publishes = feed_change.is_some();
         // Lock this before the shared rows, so that no other object waits for this object's queries.
         let needs_lock = !self.call.is_enqueue && (publishes || self.services.object_locks.has_queries());
-        let _write_guard = if needs_lock { Some(self.exclude_queries().await) } else { None };
+        let mut write_guard = if needs_lock { Some(self.exclude_queries().await) } else { None };
         let order =
             if needs_lock || self.call.is_enqueue { WriteOrder::Any } else { WriteOrder::BetweenQueries };
         if changes.idempotent.is_none() && changes.shared.is_none() && receivers.is_empty() && !publishes {
@@ -135,7 +135,14 @@ impl CallContext<'_> {
             None => FeedUpdate::default(),
         };
         changes.writes.extend(feed_rows);
-        let mut shared_rows = self.handle.lock_shared_rows().await;
+        let mut shared_rows = match (self.handle.try_lock_shared_rows(), &mut write_guard) {
+            (Some(shared_rows), _) => shared_rows,
+            // The holder may be waiting for a client's query, and that for a query to this object.
+            (None, Some(guard)) => {
+                Box::pin(guard.admit_internal_queries(self.handle.lock_shared_rows())).await
+            }
+            (None, None) => self.handle.lock_shared_rows().await,
+        };
         let write_result = self.write_shared(changes, order, receivers, reply, &mut shared_rows).await;
         match write_result {
             Ok(_) => self.notify_subscribers(notifications),
@@ -229,6 +236,8 @@ impl CallContext<'_> {
             if is_fenced(&view) {
                 return Err(ShardWriteError::Fenced);
             }
+            check_large_rows(view.format_level, || batch.large_rows_bytes() > 0)
+                .map_err(ShardWriteError::TooLarge)?;
             // Boxed because the slow path is rare.
             if !self.is_placement_stable(&view) && !Box::pin(self.check_placement(&view)).await? {
                 continue;
