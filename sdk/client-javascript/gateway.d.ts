@@ -38,6 +38,29 @@ export interface ForwardOptions extends Pick<GatewayObjectOptions, "subject"> {
   params?: Params;
 }
 
+export interface ListKeysOptions {
+  /** Lists only the keys that start with this. */
+  prefix?: string | undefined;
+  /** The `cursor` of the previous page. It does not expire, so a later request can continue the listing. */
+  cursor?: string | undefined;
+  /** The maximum number of keys in the page. The default is 100, and a page never has more than 1,000. */
+  limit?: number | undefined;
+  signal?: AbortSignal | undefined;
+}
+
+export interface KeyPage {
+  /** In the order of their UTF-8 bytes. The last page may be empty. */
+  keys: string[];
+  /** Undefined on the last page. */
+  cursor: string | undefined;
+}
+
+/**
+ * Returns one page of the keys of a class's objects that have state or a database. The gateway needs the grant `invoke:WORKLOAD`.
+ * The class's `authorize` does not run. Rejects with `Unavailable` if a shard cannot be read, so a page never omits keys.
+ */
+export function listKeys(workload: string, options?: ListKeysOptions): Promise<KeyPage>;
+
 /** Returns a proxy for one object of a class. The gateway needs the grant `invoke:WORKLOAD`. */
 export function object<Class = UntypedClass>(workload: string, key: string, options?: GatewayObjectOptions): GatewayObject<Class>;
 

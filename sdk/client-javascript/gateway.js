@@ -10,16 +10,18 @@ import { fromProblem, toError } from "./errors.js";
 import { SUBSCRIPTION_OPTIONS, objectProxy } from "./object.js";
 import { rejectUnknown } from "./options.js";
 import { notUnicode, percentEncode, toHeaders } from "./text.js";
-import { innerTarget, keyText, pairsOf } from "./urls.js";
+import { innerTarget, keysTarget, keyText, pairsOf } from "./urls.js";
 
 export { BadCall, CallError, Conflict, Failed, GuestFault, InDoubt, Invalid, NotFound, Refused, Unavailable } from "./errors.js";
 
-/** @import { ForwardOptions, GatewayCallOptions, GatewayObjectOptions } from "./gateway.js" */
+/** @import { ForwardOptions, GatewayCallOptions, GatewayObjectOptions, KeyPage, ListKeysOptions } from "./gateway.js" */
 
 const ORIGIN = "http://shardloom.internal";
 const KNOWN_OPTIONS = new Set(["subject", "idempotencyKey", "timeout", "headers", "signal", ...SUBSCRIPTION_OPTIONS]);
 /** Matches a header value that needs no conversion. */
 const PLAIN_VALUE = /^[!-~]+$/;
+/** Precedes the last key in a cursor, so that the cursor of the empty key is truthy too. */
+const CURSOR_PREFIX = "after:";
 
 /** @typedef {import("./object.js").Target} Target */
 
@@ -93,6 +95,25 @@ class InnerTarget {
 export function object(workload, key, options = {}) {
   if (typeof options !== "object") throw new TypeError("pass the subject as an option: object(workload, key, { subject })");
   return objectProxy(new InnerTarget(workload, key, options.subject), options);
+}
+
+/**
+ * @param {string} workload
+ * @param {ListKeysOptions} options
+ * @returns {Promise<KeyPage>}
+ */
+export async function listKeys(workload, { prefix = "", cursor, limit, signal, ...unknown } = {}) {
+  rejectUnknown(unknown);
+  if (typeof workload !== "string" || typeof prefix !== "string") throw new TypeError('listKeys needs strings, as in listKeys("room", { prefix: "acme/" })');
+  if (cursor !== undefined && !(typeof cursor === "string" && cursor.startsWith(CURSOR_PREFIX))) {
+    throw new TypeError("the cursor must be that of an earlier page, or undefined for the first page");
+  }
+  if (limit !== undefined && !(Number.isInteger(limit) && limit > 0)) throw new RangeError("the limit must be a positive integer");
+  const target = keysTarget(workload, { prefix, after: cursor?.slice(CURSOR_PREFIX.length), limit });
+  const response = await fetch(ORIGIN + target, { headers: { "shardloom-subject": "" }, signal: signal ?? null });
+  if (!response.ok) throw errorOf({ status: response.status, body: new Uint8Array(await response.arrayBuffer()) }, undefined);
+  const { keys, next } = /** @type {{ keys: string[], next: string | null }} */ (await response.json());
+  return { keys, cursor: next === null ? undefined : CURSOR_PREFIX + next };
 }
 
 /**

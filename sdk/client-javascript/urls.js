@@ -52,6 +52,16 @@ export function innerTarget(workload, key, method, params) {
 }
 
 /**
+ * Returns the target with which a gateway lists a workload's keys.
+ * @param {string} workload
+ * @param {{ prefix: string, after: string | undefined, limit: number | undefined }} query
+ */
+export function keysTarget(workload, query) {
+  const pairs = Object.entries(query).filter(([, value]) => value !== undefined);
+  return withQuery(`/v1/keys/${segment("workload", workload)}`, pairs.map(([name, value]) => [name, String(value)]));
+}
+
+/**
  * Returns the target for a path of an HTTP component.
  * @param {string} workload
  * @param {string} path

@@ -16,6 +16,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 import { world } from "../testing/world.js";
+import { intlComparison } from "./intl/comparison.js";
 import { sqlScenarios } from "./sql/scenarios.js";
 
 const BINARY = process.env.SHARDLOOM_BIN || "shardloom";
@@ -123,6 +124,42 @@ test("a thrown HttpError rolls back its request", async () => {
   }
 });
 
+let membersDeployed;
+
+async function callMembers(key, method, value, headers = {}, verb = "POST") {
+  await (membersDeployed ??= deploy("members", "--callers", "open"));
+  const args = JSON.stringify([value]);
+  const url = `${node}/v1/call/members/${encodeURIComponent(key)}?method=${method}`;
+  return verb === "POST" ? fetch(url, { method: verb, headers, body: args }) : fetch(`${url}&args=${encodeURIComponent(args)}`, { headers });
+}
+
+test("authorize queries objects that are being written, before a query or a subscription", async () => {
+  const keys = ["north", "south"];
+  for (const key of keys) await callMembers(key, "join", "ada");
+  const write = async (key) => {
+    for (let count = 0; count < 10; count++) assert.ok((await callMembers(key, "join", `user-${count}`)).ok);
+  };
+  const read = async (_, reader) => {
+    for (let round = 0; round < 4; round++) {
+      const response = await callMembers(keys[reader % 2], "has", "ada", { "x-user": "ada", "x-org": keys[round % 2] });
+      assert.equal(await response.text(), "true");
+    }
+  };
+  await Promise.all([...keys.map(write), ...Array.from({ length: 20 }, read)]);
+  for (const [user, status] of [["ada", 200], ["eve", 422]]) {
+    const response = await callMembers("north", "has", "ada", { "x-user": user, "x-org": "south", accept: "text/event-stream" }, "GET");
+    assert.equal(response.status, status);
+    await response.body.cancel();
+  }
+});
+
+test("a gateway pages through the keys of its class", async () => {
+  const keys = ["k/1 +&", "k/2", "k/3", "k/é"];
+  for (const key of [...keys, "other"]) await callMembers(key, "join", "ada");
+  await deploy("backfill", "--key-from", "none", "--grant", "invoke:members");
+  assert.deepEqual(await (await fetch(`${node}/w/backfill/?prefix=k/`)).json(), keys);
+});
+
 let draftDeployed;
 
 async function callDraft(key, method, ...values) {
@@ -197,6 +234,12 @@ test("an integer argument comes back unchanged, or is invalid", async () => {
 
 sqlScenarios((key) => new Proxy({}, { get: (_, method) => (...values) => callNotes(key, method, values) }));
 
+intlComparison(async (cases) => {
+  const response = await fetch(`${node}/v1/call/library/key?method=intl`, { method: "POST", body: JSON.stringify(cases) });
+  assert.equal(response.status, 200);
+  return response.json();
+});
+
 test("the standard library says what is so, on a cluster and in tests", async () => {
   const expected = {
     settings: ["calm", "blue", null, SETTINGS],
@@ -207,11 +250,7 @@ test("the standard library says what is so, on a cluster and in tests", async ()
     ],
     dates: ["Mittwoch, 2. Juli 2031 um 00:30:00 MESZ", "7/1/2031, 10:30:00 PM", 22, "Tue Jul 01 2031 22:30:00 GMT+0000", "2031-01-01T00:00:00.000Z"],
     clock: true,
-    absent: [
-      "undefined",
-      "undefined",
-      'the locale pl is not in this component. To bundle it, name it in a source file, for example: const LOCALES = ["de-DE", "fr"]',
-    ],
+    absent: ["undefined", "undefined", "it says 1,5"],
   };
   world.config = SETTINGS;
   const { handler } = await import("./deployed/library.ts");

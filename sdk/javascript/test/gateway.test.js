@@ -7,7 +7,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { beforeEach, test } from "node:test";
 
-import { Conflict, forward, object } from "../../client-javascript/gateway.js";
+import { Conflict, forward, listKeys, object } from "../../client-javascript/gateway.js";
 import { SDK, survey } from "../bin/bundle.js";
 import { world } from "../testing/world.js";
 
@@ -80,6 +80,29 @@ test("calls that are not awaited are sent in order, unless they are aborted in t
     await assert.rejects(aborted, { name: "AbortError" });
   });
   assert.deepEqual(world.asked().map(({ text }) => JSON.parse(text)[0]), numbers);
+});
+
+test("listKeys pages through the keys of a granted class", async () => {
+  world.grants = ["invoke:rooms", "invoke:users"];
+  world.keysOf("rooms", ["b", "a/😀", "a/\uffff", "", "a/1 +&", "c"]);
+  const listAll = async (options) => {
+    const keys = [];
+    let cursor;
+    do {
+      const page = await listKeys("rooms", { ...options, cursor });
+      keys.push(...page.keys);
+      cursor = page.cursor;
+    } while (cursor);
+    return keys;
+  };
+  await respond(async () => {
+    assert.deepEqual(await listAll({ limit: 1 }), ["", "a/1 +&", "a/\uffff", "a/😀", "b", "c"]);
+    assert.deepEqual(await listAll({ prefix: "a/", limit: 2 }), ["a/1 +&", "a/\uffff", "a/😀"]);
+    await assert.rejects(listKeys("other"), { code: "forbidden", executed: "no" });
+    await assert.rejects(listKeys("rooms", { after: "a" }), /unknown option "after"/);
+    await assert.rejects(listKeys("rooms", { cursor: "a" }), /the cursor must be/);
+  });
+  await assert.rejects(respond(() => listKeys("users").catch(() => {})), /add world\.keysOf\("users"/);
 });
 
 test("a gateway that only calls objects imports no HTTP client", async (t) => {

@@ -20,6 +20,7 @@ use shardloom_host::{
     ObjectCall, ObjectCallFailure, ObjectInvoker, OutgoingBody, OutgoingError, OutgoingHttp,
     OutgoingResponse, OutgoingTimeouts, RequestSlot, fields,
 };
+use shardloom_objects::trace::{TRACEPARENT, TraceParent};
 use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::grant::strip_host;
 use tokio::sync::oneshot;
@@ -27,14 +28,16 @@ use tokio::sync::oneshot;
 use super::deadline::Deadline;
 use super::inner::{self, SUBJECT, Subject};
 use super::invoke;
+use super::keys::{self, KEYS_PREFIX};
 use crate::calls::gateways::files::FileRequest;
 use crate::calls::gateways::{Gateway, GatewayInstance, ObjectShare};
 use crate::calls::overload::Scope;
 use crate::ingress::calls::headers::{self, TIMEOUT_MS};
 use crate::ingress::calls::live::upgrade;
-use crate::ingress::calls::{CALL_PREFIX, CallTarget};
+use crate::ingress::calls::{CALL_PREFIX, CallTarget, WrittenBy};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
+use crate::telemetry::traces::requests::{self, RequestTracer};
 use crate::view::Workload;
 
 /// The hostname under which a gateway reaches objects.
@@ -190,6 +193,7 @@ impl Egress {
     }
 
     fn send_inner(&self, mut request: Request) -> SendFuture {
+        request.extensions_mut().insert(WrittenBy(Arc::clone(&self.gateway)));
         let call = self.admit(None, request.headers_mut()).and_then(|caller| {
             if request.method().is_safe() {
                 // The length of a guest's body is unknown even if it is empty, and a query must have none.
@@ -201,7 +205,12 @@ impl Egress {
             if let Some(scope) = overload {
                 request.extensions_mut().insert(scope);
             }
-            Ok((self.start(inner::dispatch(Arc::clone(&self.server), caller, request), ()), share))
+            let server = Arc::clone(&self.server);
+            let call = match request.uri().path().starts_with(KEYS_PREFIX) {
+                true => keys::list(server, caller, request.into_parts().0).boxed(),
+                false => inner::dispatch(server, caller, request),
+            };
+            Ok((self.start(call, ()), share))
         });
         let call = call.map_err(|problem| self.refuse(problem));
         Box::pin(async move {
@@ -256,6 +265,11 @@ impl Egress {
         self.start(Box::pin(call), reservation).await
     }
 
+    fn request_tracer(&self) -> Option<RequestTracer> {
+        let parent = TraceParent::parse(self.trace_headers.get(TRACEPARENT)?.to_str().ok()?)?;
+        self.server.router.records.traces.request_tracer(parent)
+    }
+
     fn send_outside(&self, mut request: Request<OutgoingBody>, timeouts: OutgoingTimeouts) -> SendFuture {
         let Some(hosts) = &self.granted_hosts else {
             return ready(Err(OutgoingError::NotGranted(request.uri().to_string()))).boxed();
@@ -265,7 +279,7 @@ impl Egress {
             return ready(Err(OutgoingError::Body(format!("{SUBJECT} is only for {INTERNAL_HOST}")))).boxed();
         }
         request.headers_mut().remove(header::UPGRADE);
-        let exchange = hosts.send(request, timeouts);
+        let exchange = requests::send(self.request_tracer(), &**hosts, request, timeouts);
         Box::pin(async move {
             let (mut response, driver) = exchange.await?;
             // The handler may relay this response, which must not become a forward.

@@ -3,12 +3,13 @@
 //! `run` executes the handler on this node, at most once and within its `deadline`. `upload` receives the
 //! request body, and `reply` sends the response. `egress` takes the handler's outgoing requests and calls.
 //! `inner` passes requests for objects, and forwarded sockets and feeds, to the handlers of the client API,
-//! and `invoke` does the same for the `objects` import.
+//! and `invoke` does the same for the `objects` import. `keys` lists a workload's objects.
 
 mod deadline;
 mod egress;
 mod inner;
 mod invoke;
+mod keys;
 mod reply;
 mod run;
 mod upload;
