@@ -172,6 +172,23 @@ pub struct Version {
     pub p50_ms: Option<f64>,
     /// The 99th percentile latency, in milliseconds.
     pub p99_ms: Option<f64>,
+    /// The calls and errors of each method that has had calls, in name order.
+    pub methods: Vec<MethodCalls>,
+}
+
+/// The name under which calls are counted if the component does not declare their method.
+pub const OTHER_METHOD: &str = "(other)";
+
+/// The calls of one method of a version, including its messages, timers and queries.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct MethodCalls {
+    /// A method that the component declares, or `(other)` for all other calls.
+    pub method: String,
+    /// The number of calls.
+    pub calls: u64,
+    /// The number of failed calls.
+    pub errors: u64,
 }
 
 /// Options for a deploy.

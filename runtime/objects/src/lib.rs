@@ -68,6 +68,7 @@ pub mod test_host;
 pub mod timer_scan;
 pub mod timer_scheduler;
 pub mod timers;
+pub mod trace;
 pub mod transaction;
 pub mod unexpired;
 pub mod waits;

@@ -70,7 +70,7 @@ pub struct InboxMessage {
     /// The sending workload and key, or `None` if a client sent it.
     pub from: Option<(String, String)>,
     pub method: String,
-    /// The headers of a client's message or of a close hook.
+    /// The headers of a client's message or of a close hook, or the [trace](crate::trace) of the sender.
     pub headers: Vec<(String, String)>,
     pub body: Bytes,
     /// The ID with which the sending client can query the message's status.

@@ -21,6 +21,7 @@ use crate::calendar::Calendar;
 use crate::key_layout::TIMERS;
 use crate::rows::RowKind;
 use crate::state::{StateError, StateView, Write};
+use crate::trace::TraceParent;
 
 /// Maximum size of a timer name, the same as for other user-chosen names.
 pub const NAME_BYTES_MAX: usize = 255;
@@ -67,6 +68,9 @@ pub struct Timer {
     /// Encoded at the end of the row, where older builds ignore it.
     #[serde(skip)]
     later: Option<Recurrence>,
+    /// The span that set the timer, encoded as a [suffix](crate::trace).
+    #[serde(skip)]
+    pub trace: Option<TraceParent>,
 }
 
 /// Determines a repeating timer's future due times when its schedule alone does not.
@@ -88,7 +92,7 @@ pub struct TimerName<'a> {
 
 impl Timer {
     pub fn new(schedule: Schedule, method: String, body: Bytes) -> Timer {
-        Timer { schedule, method, body, trouble: None, later: None }
+        Timer { schedule, method, body, trouble: None, later: None, trace: None }
     }
 
     /// Creates a timer on a calendar schedule. Returns `None` if there is no due time after `now`.
@@ -159,11 +163,13 @@ impl Timer {
             Some(later) => postcard::to_extend(&(self, later), vec![VERSION]),
             None => postcard::to_extend(self, vec![VERSION]),
         };
-        bytes.map_err(|error| StateError::new(format!("cannot encode a timer: {error}")))
+        let row = bytes.map_err(|error| StateError::new(format!("cannot encode a timer: {error}")))?;
+        Ok(self.trace.map(|trace| trace.append_to(&row)).unwrap_or(row))
     }
 
     /// Decodes a timer. Fails if the row is corrupt or was written by a newer build.
     pub fn decode(row: &[u8]) -> Result<Timer, StateError> {
+        let (row, trace) = TraceParent::split_row(row);
         let bytes = row
             .strip_prefix(&[VERSION])
             .ok_or_else(|| StateError::new("a timer was written by a newer build"))?;
@@ -171,7 +177,7 @@ impl Timer {
         let (timer, rest) = postcard::take_from_bytes(bytes).map_err(decode_error)?;
         let later =
             (!rest.is_empty()).then(|| postcard::from_bytes(rest)).transpose().map_err(decode_error)?;
-        Ok(Timer { later, ..timer })
+        Ok(Timer { later, trace, ..timer })
     }
 }
 

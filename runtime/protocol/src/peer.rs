@@ -198,6 +198,8 @@ pub enum PeerRequest {
         workload: Option<String>,
         close_ms: u32,
     },
+    /// Like `VersionCounts`, with the counts of each method.
+    MethodCounts(String),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -273,6 +275,7 @@ pub enum PeerReply {
     ContentTag(Option<u64>),
     ObjectSizes(Result<NodePage<(String, u64)>, String>),
     HistoryLosses(Vec<String>),
+    MethodCounts(Vec<(VersionCount, Vec<MethodCount>)>),
 }
 
 /// The deployed workloads that one node cannot run, because it has not compiled one of their components.
@@ -382,6 +385,15 @@ pub struct VersionCount {
     pub errors: u64,
     /// The latency histogram: a count for each bucket.
     pub latencies: Vec<u64>,
+}
+
+/// The calls of one method of a version on one node.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MethodCount {
+    pub method: String,
+    /// The number of calls, including failed ones.
+    pub calls: u64,
+    pub errors: u64,
 }
 
 /// One node's record of a shard function that failed for some keys.

@@ -35,6 +35,7 @@ use self::log_lines::GuestLog;
 use self::outgoing::OutgoingLimiter;
 use self::secrets::Secrets;
 use crate::cluster::ClusterClient;
+use crate::telemetry::method_metrics::labelled_methods;
 
 /// Time allowed for one peer to send a component before the next peer is tried.
 const PEER_FETCH_TIMEOUT: Duration = Duration::from_secs(30);
@@ -89,8 +90,8 @@ pub struct GuestRuntime {
     cluster: Arc<ClusterClient>,
     handlers: ComponentCache<PreparedHandler>,
     shard_functions: ComponentCache<ShardFunction>,
-    /// Whether each component is a class.
-    classes: ComponentCache<bool>,
+    /// The methods of each component, or `None` if it is not a class.
+    classes: ComponentCache<Option<Arc<[String]>>>,
     migrations: ComponentCache<Option<Arc<[MigrationScript]>>>,
     lines: Arc<GuestLog>,
     outgoing: Arc<OutgoingLimiter>,
@@ -320,23 +321,30 @@ impl GuestRuntime {
     /// Returns whether a version runs a class, which is a component that declares settings. Fails if no live
     /// node has the component.
     pub async fn is_class(&self, spec: &WorkloadSpec) -> Result<bool, GuestError> {
+        Ok(self.class_methods(spec).await?.is_some())
+    }
+
+    /// Returns the methods by which a class's calls are counted, in name order, or `None` if the version
+    /// does not run a class.
+    pub async fn class_methods(&self, spec: &WorkloadSpec) -> Result<Option<Arc<[String]>>, GuestError> {
         if spec.http.is_some() || spec.state_scope != StateScope::Object {
-            return Ok(false);
+            return Ok(None);
         }
         let component = &spec.component;
-        if let Some(is_class) = self.classes.get(component) {
-            return Ok(is_class);
+        if let Some(methods) = self.classes.get(component) {
+            return Ok(methods);
         }
         let _lock = self.class_locks.lock(*component).await;
-        let is_class = match self.classes.get(component) {
-            Some(is_class) => is_class,
-            None => {
-                let declared = DeclaredSettings::from_component(&Box::pin(self.bytes(component)).await?);
-                declared.is_ok_and(|declared| declared != DeclaredSettings::default())
-            }
-        };
-        self.classes.insert(*component, &is_class);
-        Ok(is_class)
+        if let Some(methods) = self.classes.get(component) {
+            return Ok(methods);
+        }
+        let bytes = Box::pin(self.bytes(component)).await?;
+        let declared = DeclaredSettings::from_component(&bytes);
+        let methods = declared
+            .is_ok_and(|declared| declared != DeclaredSettings::default())
+            .then(|| labelled_methods(host::declared_methods(&bytes).unwrap_or_default()).collect());
+        self.classes.insert(*component, &methods);
+        Ok(methods)
     }
 
     /// Returns a component's migrations, if it lists them. Fails if no live node has the component.

@@ -172,6 +172,9 @@ impl NodeServer {
             PeerRequest::VersionCounts(name) => {
                 PeerReply::VersionCounts(self.router.version_counts.read(&name))
             }
+            PeerRequest::MethodCounts(name) => {
+                PeerReply::MethodCounts(self.router.version_counts.read_with_methods(&name))
+            }
             PeerRequest::StateSizes(name) => {
                 PeerReply::StateSizes(Box::pin(usage::local_sizes(self, &name)).await)
             }

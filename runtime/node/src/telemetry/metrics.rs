@@ -1,6 +1,7 @@
 //! Prometheus metrics, such as call latency, queue depth and the duration of elections and handovers.
 
 use std::fmt::Write;
+use std::sync::Arc;
 
 use prometheus_client::encoding::EncodeLabelSet;
 use prometheus_client::encoding::text::encode;
@@ -13,6 +14,7 @@ use shardloom_protocol::waits::WaitReason;
 use shardloom_sharding::protocol::leader::TotalProgress;
 use shardloom_sharding::tolerance::Tolerance;
 
+use super::method_metrics::MethodMetrics;
 use super::workload_metrics::WorkloadMetrics;
 use crate::log;
 
@@ -40,6 +42,7 @@ pub struct Metrics {
     registry: Registry,
     /// Per-workload metrics.
     pub workloads: WorkloadMetrics,
+    pub methods: Arc<MethodMetrics>,
     /// Trace spans that did not reach their collector.
     pub spans_dropped: Counter,
     /// Calls that this node has accepted but not yet answered.
@@ -204,6 +207,7 @@ impl Metrics {
         let mut registry = Registry::with_prefix("shardloom");
         let metrics = Metrics {
             workloads: WorkloadMetrics::new(&mut registry),
+            methods: Arc::default(),
             spans_dropped: Counter::default(),
             calls_in_flight: Gauge::default(),
             bytes_in_flight: Gauge::default(),
@@ -319,6 +323,7 @@ impl Metrics {
         ] {
             registry.register_with_unit(name, help, seconds.clone(), histogram.clone());
         }
+        metrics.methods.register(&mut registry);
         metrics.moves.register(&mut registry);
         metrics.tolerance.register(&mut registry);
         registry.register(

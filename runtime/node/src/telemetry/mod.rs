@@ -1,10 +1,12 @@
 //! Monitoring: [`metrics`] for Prometheus, and [`traces`] for OpenTelemetry.
 //!
-//! [`workload_metrics`], [`cluster_changes`], `disk_and_net` and `threads_in_use` add their own series.
+//! [`workload_metrics`], [`method_metrics`], [`cluster_changes`], `disk_and_net` and `threads_in_use` add
+//! their own series.
 
 pub mod cluster_changes;
 pub(crate) mod disk_and_net;
 pub mod latencies;
+pub mod method_metrics;
 pub mod metrics;
 pub(crate) mod threads_in_use;
 pub mod traces;

@@ -125,6 +125,7 @@ rpcs! {
     FunctionAlarms => FunctionAlarms(Vec<FunctionAlarm>);
     FullestShards => FullestShards(Vec<FullestShard>);
     VersionCounts(String) => VersionCounts(Vec<VersionCount>);
+    MethodCounts(String) => MethodCounts(Vec<(VersionCount, Vec<super::MethodCount>)>);
     TimerAlerts => TimerAlerts(Vec<TimerAlert>);
     MessageAlerts => MessageAlerts(Vec<MessageAlert>);
     BlockedMessages => BlockedMessages(Vec<messages::BlockedMessages>);

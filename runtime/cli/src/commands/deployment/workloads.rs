@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use clap::Args;
 use shardloom_api::operations::{OperationSummary, OperationType};
 use shardloom_api::status::STATUS;
-use shardloom_api::workloads::{LIST, SHOW, Workload, WorkloadDetails};
+use shardloom_api::workloads::{LIST, OTHER_METHOD, SHOW, Version, Workload, WorkloadDetails};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::workload::{BodyMode, DeploySetting, HttpSpec, InstanceReuse, WorkloadSpec};
@@ -26,7 +26,8 @@ const SHARDS_LISTED_MAX: usize = 8;
 ///
 /// For a single workload, the output includes calls, errors and latencies from all nodes. These statistics
 /// cover the time since the workload's last deploy, canary, promotion or rollback. Latency is measured from
-/// when the shard starts processing a call until the reply can be sent.
+/// when the shard starts processing a call until the reply can be sent. The calls of a TypeScript class are
+/// also listed by method.
 ///
 /// Errors include traps, exceeded limits, timeouts, failures reported by the handler, HTTP statuses of 500
 /// and above, and failed attempts to run a message or timer.
@@ -114,6 +115,7 @@ fn format_details(details: WorkloadDetails) -> String {
     ]);
     let ms = |ms: Option<f64>| ms.map(|ms| format!("{ms:.1} ms")).unwrap_or_default();
     let has_errors = versions.iter().any(|version| version.errors > 0);
+    let methods = format_methods(&versions);
     for version in versions {
         let is_running = version.shards > 0;
         let count = |count: u64| if is_running { count.to_string() } else { String::new() };
@@ -164,7 +166,25 @@ fn format_details(details: WorkloadDetails) -> String {
     if !not_counted_on.is_empty() {
         text.push_str(&format!(", excluding {} (no response)", not_counted_on.join(", ")));
     }
-    format!("{text}\n\n{table}")
+    format!("{text}\n\n{table}{methods}")
+}
+
+/// Formats the calls by method. Returns nothing unless a declared method has had calls.
+fn format_methods(versions: &[Version]) -> String {
+    let rows = versions.iter().flat_map(|version| version.methods.iter().map(|row| (version.version, row)));
+    if rows.clone().all(|(_, row)| row.method == OTHER_METHOD) {
+        return String::new();
+    }
+    let mut table = Table::new(&[
+        ("METHOD", Align::Left),
+        ("VERSION", Align::Right),
+        ("CALLS", Align::Right),
+        ("ERRORS", Align::Right),
+    ]);
+    for (version, row) in rows {
+        table.row([row.method.clone(), version.to_string(), row.calls.to_string(), row.errors.to_string()]);
+    }
+    format!("\n{table}")
 }
 
 fn short_digest(digest: &Digest) -> String {

@@ -1,6 +1,7 @@
 //! Records of the calls that this node's shards have served, for operators.
 //!
-//! - [`traffic`], [`last_calls`], [`version_counts`]: call statistics over time, by key and by version.
+//! - [`traffic`], [`last_calls`], [`version_counts`], [`method_counts`]: call statistics over time, by key,
+//!   by version and by method.
 //! - [`failures`], [`failed_functions`]: failed calls, and keys that could not be mapped to a shard.
 //! - [`loads`], with [`load_meter`] and [`hot_keys`]: the load of each shard, by workload and by key.
 //! - [`erased_keys`]: objects whose records the other nodes must drop.
@@ -12,12 +13,14 @@ pub mod hot_keys;
 pub mod last_calls;
 pub mod load_meter;
 pub mod loads;
+pub mod method_counts;
 pub mod traffic;
 pub mod version_counts;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use parking_lot::Mutex;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_host::SpanSink;
 use shardloom_objects::timers::is_internal;
@@ -31,7 +34,7 @@ use super::outcome::{CallOutcome, STATUS_4XX, failure_outcome};
 use super::request::CallKind;
 use crate::problem::Code;
 use crate::telemetry::latencies::bucket_of;
-use crate::telemetry::traces::{TraceContext, Traces};
+use crate::telemetry::traces::{CallSpan, TraceContext, Traces};
 use crate::telemetry::workload_metrics::STATUS_5XX;
 use crate::view::Workload;
 
@@ -103,6 +106,22 @@ struct TracePhases {
     started_at: Instant,
     guest_finished_at: Option<Instant>,
     logged_at: Instant,
+    /// The span of a message or a timer, which ends with the call. That of a client's call ends at ingress.
+    span: Mutex<Option<CallSpan>>,
+}
+
+impl TracePhases {
+    fn new(context: TraceContext, span: Option<CallSpan>) -> Box<TracePhases> {
+        let now = Instant::now();
+        Box::new(TracePhases {
+            context,
+            queued_at: now,
+            started_at: now,
+            guest_finished_at: None,
+            logged_at: now,
+            span: Mutex::new(span),
+        })
+    }
 }
 
 impl CallRecorder {
@@ -117,16 +136,8 @@ impl CallRecorder {
             _ => &request.method,
         };
         let info = kind.cause().map(|cause| CallInfo::new(&workload.name, &request.key, cause, method));
-        let trace = records.traces.context_from_headers(&request.headers).map(|context| {
-            let now = Instant::now();
-            Box::new(TracePhases {
-                context,
-                queued_at: now,
-                started_at: now,
-                guest_finished_at: None,
-                logged_at: now,
-            })
-        });
+        let trace = records.traces.context_from_headers(&request.headers);
+        let trace = trace.map(|context| TracePhases::new(context, None));
         CallRecorder {
             records: Arc::clone(records),
             workload: Arc::clone(workload),
@@ -147,6 +158,11 @@ impl CallRecorder {
             trace: None,
             erased: None,
         }
+    }
+
+    /// Sets the span of the message or timer that the call has run.
+    pub fn set_span(&mut self, span: CallSpan) {
+        self.trace = Some(TracePhases::new(span.context(), Some(span)));
     }
 
     /// Records that the call has erased its object. Calls are recorded only after their commit, so the
@@ -180,6 +196,8 @@ impl CallRecorder {
         duration: Duration,
         ended_unix_ms: u64,
     ) {
+        let outcome =
+            failure.map(|failure| intern_outcome(&failure.failure.outcome)).or_else(|| outcome_name(outcome));
         if let Some(phases) = self.trace.as_deref() {
             let record_span =
                 |name, times| self.records.traces.record_span(&phases.context, name, times, Vec::new());
@@ -188,13 +206,14 @@ impl CallRecorder {
             record_span("guest", phases.started_at..guest_finished_at);
             record_span("log", guest_finished_at..phases.logged_at);
             record_span("quorum", phases.logged_at..Instant::now());
+            if let Some(span) = phases.span.lock().take() {
+                span.finish(outcome.unwrap_or("aborted"), failure.is_some());
+            }
         }
         failure.inspect(|failure| self.records.failures.record(failure));
         if let Some(key) = &self.erased {
             return self.records.forget(&self.workload.name, key);
         }
-        let outcome =
-            failure.map(|failure| intern_outcome(&failure.failure.outcome)).or_else(|| outcome_name(outcome));
         let (Some(info), Some(outcome)) = (&self.info, outcome) else { return };
         self.records.recent_calls.add(info, outcome, self.workload.version, ended_unix_ms, micros(duration));
     }

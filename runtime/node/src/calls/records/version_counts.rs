@@ -9,14 +9,16 @@ use std::time::Instant;
 use parking_lot::Mutex;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_protocol::call::{Executed, GuestFailure, GuestReply, ReplySource};
-use shardloom_protocol::peer::VersionCount;
+use shardloom_protocol::peer::{MethodCount, VersionCount};
 use shardloom_protocol::trailers;
 
 use super::CallRecorder;
 use super::failures::FailureReport;
+use super::method_counts::{MethodCounts, MethodIndex};
 use crate::calls::outcome::CallOutcome;
 use crate::problem::Code;
 use crate::telemetry::latencies::{BUCKETS, bucket_of};
+use crate::telemetry::method_metrics::MethodMetrics;
 use crate::view::{View, Workload};
 
 /// The lowest HTTP status that counts as an error of the component.
@@ -27,7 +29,10 @@ const GRPC_ERRORS: [&str; 5] = ["2", "12", "13", "14", "15"];
 
 /// The counters by workload name, for at most two versions of each.
 #[derive(Debug, Default)]
-pub struct VersionCounts(Mutex<BTreeMap<String, Vec<Arc<VersionCounters>>>>);
+pub struct VersionCounts {
+    by_name: Mutex<BTreeMap<String, Vec<Arc<VersionCounters>>>>,
+    metrics: Arc<MethodMetrics>,
+}
 
 /// The counters of one version since one activation.
 #[derive(Debug)]
@@ -37,6 +42,7 @@ pub struct VersionCounters {
     calls: AtomicU64,
     errors: AtomicU64,
     latencies: [AtomicU64; BUCKETS],
+    pub methods: MethodCounts,
 }
 
 /// Tracks a started call until its result is counted.
@@ -44,6 +50,7 @@ pub struct VersionCounters {
 pub struct CallTracker {
     pub counts: Arc<VersionCounters>,
     pub recorder: CallRecorder,
+    pub method: MethodIndex,
     /// When the shard task started the call.
     pub started_at: Instant,
     /// Set if the call failed.
@@ -51,16 +58,20 @@ pub struct CallTracker {
 }
 
 impl VersionCounts {
+    pub fn new(metrics: Arc<MethodMetrics>) -> VersionCounts {
+        VersionCounts { by_name: Mutex::default(), metrics }
+    }
+
     /// Returns the counters for this version of the workload.
     pub fn for_version(&self, workload: &Workload) -> Arc<VersionCounters> {
-        let mut by_name = self.0.lock();
+        let mut by_name = self.by_name.lock();
         if let Some(counts) =
             by_name.get(&workload.name).into_iter().flatten().find(|counts| counts.is_for(workload))
         {
             return Arc::clone(counts);
         }
         let versions = by_name.entry(workload.name.clone()).or_default();
-        let counts = Arc::new(VersionCounters::new(workload));
+        let counts = Arc::new(VersionCounters::new(workload, &self.metrics));
         // A call from an outdated activation gets counters that are not stored.
         if versions.iter().all(|other| other.activation <= workload.activation) {
             versions.retain(|other| other.activation == workload.activation);
@@ -71,25 +82,33 @@ impl VersionCounts {
 
     /// Returns the workload's counts since its newest activation that has had calls on this node.
     pub fn read(&self, name: &str) -> Vec<VersionCount> {
-        let by_name = self.0.lock();
+        let by_name = self.by_name.lock();
         by_name.get(name).into_iter().flatten().map(|counts| counts.read()).collect()
+    }
+
+    /// Like [`VersionCounts::read`], with the counts of each method.
+    pub fn read_with_methods(&self, name: &str) -> Vec<(VersionCount, Vec<MethodCount>)> {
+        let by_name = self.by_name.lock();
+        by_name.get(name).into_iter().flatten().map(|counts| (counts.read(), counts.methods.read())).collect()
     }
 
     /// Drops the counters of workloads that are no longer deployed.
     pub fn retain_deployed(&self, view: &View) {
-        let mut by_name = self.0.lock();
+        let mut by_name = self.by_name.lock();
         by_name.retain(|name, _| view.workloads.contains_key(name));
+        self.metrics.retain(|name| view.workloads.contains_key(name));
     }
 }
 
 impl VersionCounters {
-    fn new(workload: &Workload) -> VersionCounters {
+    fn new(workload: &Workload, metrics: &MethodMetrics) -> VersionCounters {
         VersionCounters {
             version: workload.version,
             activation: workload.activation,
             calls: AtomicU64::new(0),
             errors: AtomicU64::new(0),
             latencies: std::array::from_fn(|_| AtomicU64::new(0)),
+            methods: MethodCounts::new(metrics, &workload.name),
         }
     }
 
@@ -101,6 +120,7 @@ impl VersionCounters {
     /// Counts an error for a response that was already counted, and that the version then aborted.
     pub fn record_aborted_response(&self) {
         self.errors.fetch_add(1, Ordering::Relaxed);
+        self.methods.count_error(MethodIndex::default());
     }
 
     fn read(&self) -> VersionCount {
@@ -127,6 +147,10 @@ impl CallTracker {
         self.recorder.record_traffic(is_failure, duration, ended_unix_ms);
         self.counts.calls.fetch_add(1, Ordering::Relaxed);
         self.counts.errors.fetch_add(u64::from(is_failure), Ordering::Relaxed);
+        self.counts.methods.count_call(self.method);
+        if is_failure {
+            self.counts.methods.count_error(self.method);
+        }
         let micros = u64::try_from(duration.as_micros()).unwrap_or(u64::MAX);
         self.counts.latencies[bucket_of(micros)].fetch_add(1, Ordering::Relaxed);
     }

@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use shardloom_cluster::shards::serving::CallPermit;
+use shardloom_objects::trace::TraceParent;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_sharding::ids::Epoch;
 use shardloom_sharding::requests::attempts::StartLimit;
@@ -17,9 +18,11 @@ use super::residents::{Activation, Residency};
 use crate::access::AuthorizedRun;
 use crate::calls::cancel_handle::CancelHandle;
 use crate::calls::outcome::CallOutcome;
+use crate::calls::records::method_counts::MethodIndex;
 use crate::calls::request::{Attempt, CallKind, CallRequest};
 use crate::calls::start_guard::StartGuard;
 use crate::calls::state_handles::StateHandle;
+use crate::telemetry::traces::CallSpan;
 use crate::view::{View, Workload};
 
 /// A call in a task's queue.
@@ -98,6 +101,14 @@ pub(super) struct CallContext<'a> {
     /// The workload's state on the shard, in the call's epoch.
     pub(super) handle: &'a Arc<StateHandle>,
     pub(super) parts: CallParts,
+    /// Set if the call runs a message or a timer, whose method and trace are not in `input`.
+    pub(super) stored: OnceLock<StoredCallRecord>,
+}
+
+/// The inputs for the statistics and the trace of a message or a timer.
+pub(super) struct StoredCallRecord {
+    pub(super) method: MethodIndex,
+    pub(super) trace: Option<Box<(CallSpan, TraceParent)>>,
 }
 
 impl CallContext<'_> {
@@ -113,6 +124,17 @@ impl CallContext<'_> {
     /// Returns whether the call is a timer or a message.
     pub(super) fn is_stored(&self) -> bool {
         matches!(self.input.kind, CallKind::Timer(_))
+    }
+
+    /// Returns the parent of the call's messages, timers and requests, if the call is traced.
+    pub(super) fn trace(&self) -> Option<TraceParent> {
+        match self.stored.get() {
+            Some(stored) => stored.trace.as_deref().map(|(_, parent)| *parent),
+            None if self.services.records.traces.is_enabled() => {
+                TraceParent::from_headers(&self.input.request.headers)
+            }
+            None => None,
+        }
     }
 
     pub(super) fn residency(&self) -> Residency<StateHandle> {

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use shardloom_api::calendar::format_utc;
+use shardloom_control::level::STORED_TRACES;
 use shardloom_objects::history::{
     self, Coverage, HISTORY_BYTES_DEFAULT, HistoryError, OBJECT_SHARE_DIVISOR, RecordContext, is_recorded,
 };
@@ -39,6 +40,11 @@ impl CallContext<'_> {
         mut changes: CallChanges<'_>,
         reply: &GuestReply,
     ) -> Result<LogEffect, ShardWriteError> {
+        if let Some(trace) = self.trace()
+            && self.services.cluster.view().format_level >= STORED_TRACES
+        {
+            trace.attach(&mut changes.writes);
+        }
         if patch::is_needed(self.key(), &changes.writes) {
             Box::pin(self.stage_patch(&mut changes)).await?;
         }

@@ -88,8 +88,12 @@ impl CallContext<'_> {
         let own_headers = &self.input.request.headers;
         let caller = WaitingCaller { shard: self.shard_epoch(), key: self.key() };
         let mut headers = call_chain::extend(own_headers, caller, &key)?;
-        let trace = own_headers.iter().filter(|(name, _)| name == "traceparent" || name == "tracestate");
-        headers.extend(trace.cloned());
+        let copy = |wanted| own_headers.iter().filter(move |(name, _)| name == wanted).cloned();
+        match self.trace() {
+            Some(trace) => headers.extend(trace.headers()),
+            None => headers.extend(copy("traceparent")),
+        }
+        headers.extend(copy("tracestate"));
         if !self.parts.is_committed.load(Ordering::Relaxed) {
             let moved = || Problem::new(Code::Resharding, "the calling object's shard has moved");
             self.commit_part(Vec::new())

@@ -14,6 +14,7 @@ use shardloom_sharding::ids::Position;
 use tokio::sync::watch;
 
 use crate::guests::outgoing::may_have_effect;
+use crate::telemetry::traces::requests::{self, RequestTracer};
 
 /// Delays the requests of one instance.
 pub(super) struct RequestGate {
@@ -36,6 +37,7 @@ struct EffectCounts {
 struct Barrier {
     committed: watch::Receiver<Position>,
     position: Position,
+    tracer: Option<RequestTracer>,
 }
 
 impl RequestGate {
@@ -53,8 +55,13 @@ impl RequestGate {
     }
 
     /// Makes later requests wait until `committed` reaches `position`. They fail if the epoch ends first.
-    pub(super) fn close_until(&self, committed: watch::Receiver<Position>, position: Position) {
-        *self.barrier() = Some(Barrier { committed, position });
+    pub(super) fn close_until(
+        &self,
+        committed: watch::Receiver<Position>,
+        position: Position,
+        tracer: Option<RequestTracer>,
+    ) {
+        *self.barrier() = Some(Barrier { committed, position, tracer });
         self.has_sent.store(false, Ordering::Relaxed);
         self.effects.started.store(0, Ordering::Relaxed);
         self.effects.fenced.store(0, Ordering::Relaxed);
@@ -86,13 +93,14 @@ impl OutgoingHttp for RequestGate {
         let (hosts, barrier) = (Arc::clone(&self.hosts), self.barrier().clone());
         let effects = Arc::clone(&self.effects);
         async move {
-            if let Some(Barrier { mut committed, position }) = barrier
+            let tracer = barrier.as_ref().and_then(|barrier| barrier.tracer.clone());
+            if let Some(Barrier { mut committed, position, .. }) = barrier
                 && committed.wait_for(|committed| *committed >= position).await.is_err()
             {
                 return Err(OutgoingError::Connect("the shard moved before earlier writes committed".into()));
             }
             effects.started.fetch_add(may_have_effect(request.method()).into(), Ordering::Relaxed);
-            let result = hosts.send(request, patience).await;
+            let result = requests::send(tracer, &*hosts, request, patience).await;
             effects.fenced.fetch_add(matches!(result, Err(OutgoingError::Fenced)).into(), Ordering::Relaxed);
             result
         }

@@ -51,7 +51,7 @@ impl ShardTask {
         let started = Instant::now();
         let deadline = cx.call.deadline.min(started + call_duration_max(workload));
         let last_output = warm.instance.error_tail();
-        warm.gate_requests(cx.handle);
+        warm.gate_requests(cx);
         let monitor = StreamMonitor {
             records: Arc::clone(&self.context.records),
             report: FailureReport {

@@ -3,7 +3,7 @@
 use shardloom_cluster::mutation::Mutation;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use shardloom_api::location::CallCause;
 use shardloom_host::{HttpTarget, InvocationKind, Request, StateView, Write};
@@ -13,6 +13,7 @@ use shardloom_objects::object::scope_writes;
 use shardloom_objects::timers::{
     ERASING, EXPIRY_TIMER_NAME, FEED_CLEANUP, MESSAGES, RESTORING, Timer, TimerName,
 };
+use shardloom_objects::trace::TraceParent;
 use shardloom_protocol::call::GuestFailure;
 use shardloom_protocol::live::ObjectName;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
@@ -21,7 +22,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{RunOutcome, order_writes};
 
 use super::ShardTask;
-use super::call::{AuthorizedCall, CallContext};
+use super::call::{AuthorizedCall, CallContext, StoredCallRecord};
 use super::failure_report::{StoredCall, describe_failure};
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
@@ -137,12 +138,14 @@ impl ShardTask {
         let workload = cx.workload;
         let lateness = now.saturating_sub(timer.schedule.due.unwrap_or(now));
         self.context.metrics.timers.observe(Duration::from_millis(lateness).as_secs_f64());
-        let request = stored_request(workload, name.key, &timer.method, &timer.body, Some(name.sender()));
-        let Some(StoredCallResult { warm, answer, writes }) = self.run_stored(cx, request, view).await else {
-            return cx.complete_aborted();
-        };
+        let mut request = stored_request(workload, name.key, &timer.method, &timer.body, Some(name.sender()));
+        request.headers.extend(timer.trace.into_iter().flat_map(TraceParent::headers));
         let stored_call =
             StoredCall { cause: CallCause::Timer, method: &timer.method, attempt: timer.schedule.tries + 1 };
+        let result = self.run_stored(cx, stored_call, request, view).await;
+        let Some(StoredCallResult { warm, answer, writes }) = result else {
+            return cx.complete_aborted();
+        };
         let Some((run, reason)) = self.classify_attempt(workload, stored_call, &answer, warm.as_ref()) else {
             return cx.complete(Ok(LogEffect::Unchanged), answer);
         };
@@ -222,13 +225,21 @@ impl ShardTask {
     pub(super) async fn run_stored(
         &mut self,
         cx: &AuthorizedCall<'_>,
-        request: Request,
+        StoredCall { cause, method, .. }: StoredCall<'_>,
+        mut request: Request,
         view: Arc<dyn StateView>,
     ) -> Option<StoredCallResult> {
         cx.handle.recount_if_near_quota(cx.workload).await;
-        match self.acquire_instance(cx).await {
+        // This also loads the version's methods.
+        let instance = self.acquire_instance(cx).await;
+        let (traces, headers) = (&cx.services.records.traces, &mut request.headers);
+        let trace = traces.start_stored_call(cause, &cx.workload.name, method, cx.call.queued_at, headers);
+        let method = self.counts.as_ref().map(|counts| counts.methods.find(method)).unwrap_or_default();
+        let _ = cx.stored.set(StoredCallRecord { method, trace: trace.map(Box::new) });
+        match instance {
             Ok(warm) => {
                 let GuestRun { warm, answer, writes } = self.invoke(cx, warm, request, view).await?;
+                let _ = cx.call.guest_finished_at.set(Instant::now());
                 Some(StoredCallResult { warm: Some(warm), answer, writes })
             }
             // A guest may fail during instantiation.

@@ -20,6 +20,7 @@ use crate::access::AuthorizedAction;
 use crate::ingress::admin_request::{AdminRequest, redact_values};
 use crate::objects::{crons, inspect, sizes};
 use crate::operate::deploy;
+use crate::operate::deploy::plan::DeployOutcome;
 use crate::operate::guard::{self, Consent, GuardedChange};
 use crate::operate::state::usage::{StateUsage, collect_usage};
 use crate::operate::status::version_stats;
@@ -50,6 +51,9 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<Work
     let version = |retained_version: &Arc<WorkloadVersion>| Version {
         deployed: Deployed::new(retained_version.deployed, deploy_time(&server, retained_version.deployed)),
         spec: redact(request.role, &retained_version.spec),
+        methods: Vec::from_iter(
+            stats.methods.get(&retained_version.version).into_iter().flat_map(|sums| sums.values().cloned()),
+        ),
         ..version_row(
             workload,
             retained_version,
@@ -114,7 +118,9 @@ fn version_row(
     shard_count: u32,
 ) -> Version {
     let active_canary = workload.canary.as_ref();
-    let on_canary = active_canary.map_or(0, |canary| canary.shards.len());
+    // A gateway's canary only waits for the promotion of its release.
+    let on_canary =
+        active_canary.filter(|_| !workload.spec.is_gateway()).map_or(0, |canary| canary.shards.len());
     let (state, shards) = if version.version == workload.version {
         (VersionState::Current, shard_count as usize - on_canary)
     } else if active_canary.is_some_and(|canary| canary.workload.version == version.version) {
@@ -146,15 +152,25 @@ pub async fn deploy(
     let (name, manifest) = (request.parameter, request.body);
     let consent = Consent { expect: None, force: request.query.force };
     let outcome = deploy::deploy(&server, &request.authorization, &name, &manifest, consent).await?;
-    if manifest.canary.is_none() {
-        crons::start(&server, &name, &manifest.spec).await?;
+    finish_deploy(&server, name, &manifest.spec, outcome).await
+}
+
+/// Starts the cron triggers of a deployed version, and returns the reply.
+pub(super) async fn finish_deploy(
+    server: &NodeServer,
+    name: String,
+    spec: &WorkloadSpec,
+    outcome: DeployOutcome,
+) -> Result<Deploy, Problem> {
+    if outcome.canary.is_none() {
+        crons::start(server, &name, spec).await?;
     }
     Ok(Deploy {
         name,
         version: outcome.version,
         unchanged: outcome.is_unchanged,
-        component: manifest.spec.component.to_string(),
-        canary: manifest.canary.map(|share| share.to_string()),
+        component: spec.component.to_string(),
+        canary: outcome.canary.map(|share| share.to_string()),
         require_labels: outcome.labels,
         confirmed_by: format_node_ids(outcome.confirmed_by),
         against: outcome.diff.as_ref().map(|against| against.version),
@@ -235,7 +251,7 @@ pub async fn promote(
     let outcome =
         versions::promote(&server, &request.authorization, &request.parameter, Consent { expect, force })
             .await?;
-    Ok(change_row(&server, request.parameter, outcome))
+    Ok(change_row(&server, outcome))
 }
 
 /// `POST /v1/workloads/{name}/rollback?to=VERSION`
@@ -247,11 +263,11 @@ pub async fn roll_back(
     let consent = Consent { expect, force };
     let outcome =
         versions::roll_back(&server, &request.authorization, &request.parameter, to, consent).await?;
-    Ok(change_row(&server, request.parameter, outcome))
+    Ok(change_row(&server, outcome))
 }
 
-fn change_row(server: &NodeServer, name: String, outcome: VersionChangeOutcome) -> VersionChange {
-    let VersionChangeOutcome { version, before, canary, differences, notes, since } = outcome;
+pub(super) fn change_row(server: &NodeServer, outcome: VersionChangeOutcome) -> VersionChange {
+    let VersionChangeOutcome { name, version, before, canary, differences, notes, since } = outcome;
     VersionChange {
         name,
         version,

@@ -2,8 +2,10 @@
 //!
 //! The node that receives a call from a client creates a span for it, and sets that span as the parent in the
 //! call's `traceparent`. Every node that the call is forwarded to, and the guest itself, then adds to the
-//! same trace.
+//! same trace. A message or a timer [stores its sender's span](shardloom_objects::trace), and each attempt
+//! to run it is a child of that span. So is each of a guest's [`requests`].
 
+pub mod requests;
 pub(crate) mod span_queue;
 
 use std::cell::Cell;
@@ -17,7 +19,7 @@ use bytes::Bytes;
 use http::{Request, Response};
 use opentelemetry::propagation::{Extractor, Injector, TextMapPropagator};
 use opentelemetry::trace::{
-    Span, SpanContext, SpanKind, Status, TraceContextExt, TraceState, Tracer, TracerProvider,
+    Span, SpanBuilder, SpanContext, SpanKind, Status, TraceContextExt, TraceState, Tracer, TracerProvider,
 };
 use opentelemetry::{Context, KeyValue, SpanId, TraceId};
 use opentelemetry_http::{HttpClient, HttpError};
@@ -26,7 +28,9 @@ use opentelemetry_sdk::Resource;
 use opentelemetry_sdk::propagation::TraceContextPropagator;
 use opentelemetry_sdk::trace::{IdGenerator, RandomIdGenerator, Sampler, SdkTracer, SdkTracerProvider};
 use prometheus_client::metrics::counter::Counter;
+use shardloom_api::location::CallCause;
 use shardloom_host::GuestSpan;
+use shardloom_objects::trace::{HOPS_HEADER, TRACEPARENT, TraceParent};
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::outbound::system_ca_certificates;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
@@ -34,8 +38,6 @@ use ureq::tls::{Certificate, RootCerts, TlsConfig};
 use self::span_queue::SpanQueue;
 use crate::config::TraceConfig;
 
-/// The header that identifies a request's trace.
-const TRACEPARENT: &str = "traceparent";
 /// The collector's path for spans.
 const PATH: &str = "v1/traces";
 /// Timeout for exporting a batch of a few hundred spans.
@@ -57,7 +59,7 @@ struct TracePipeline {
 #[derive(Clone, Debug)]
 pub struct TraceContext(Context);
 
-/// The span of a call that a client sent to this node.
+/// The span of a call that a client sent to this node, or of an attempt to run a message or a timer.
 #[derive(Debug)]
 pub struct CallSpan(<SdkTracer as Tracer>::Span);
 
@@ -105,19 +107,31 @@ impl Traces {
         headers: &mut Vec<(String, String)>,
     ) -> Option<CallSpan> {
         let tracer = &self.0.get()?.tracer;
-        let parent = TraceContextPropagator::new().extract(&HeaderExtractor(headers));
-        let attributes = [
-            KeyValue::new("shardloom.workload", workload.to_owned()),
-            KeyValue::new("shardloom.method", method.to_owned()),
-        ];
         let span = tracer.span_builder(format!("call {workload}")).with_kind(SpanKind::Server);
-        let span = span.with_attributes(attributes).start_with_context(tracer, &parent);
-        if !span.span_context().is_sampled() {
-            return None;
-        }
-        let context = Context::new().with_remote_span_context(span.span_context().clone());
-        TraceContextPropagator::new().inject_context(&context, &mut HeaderInjector(headers));
-        Some(CallSpan(span))
+        CallSpan::start(tracer, span, workload, method, headers)
+    }
+
+    /// Like [`Traces::start_call`], for an attempt to run a message or a timer. Also returns the parent of
+    /// the attempt's own messages, timers and requests.
+    pub fn start_stored_call(
+        &self,
+        cause: CallCause,
+        workload: &str,
+        method: &str,
+        queued_at: Instant,
+        headers: &mut Vec<(String, String)>,
+    ) -> Option<(CallSpan, TraceParent)> {
+        let tracer = &self.0.get()?.tracer;
+        let span = tracer.span_builder(format!("{} {workload}", cause.name())).with_kind(SpanKind::Consumer);
+        let span = span.with_start_time(to_system_time(queued_at));
+        let span = CallSpan::start(tracer, span, workload, method, headers)?;
+        let parent = TraceParent::from_headers(headers)?;
+        headers.retain(|(name, _)| name != HOPS_HEADER);
+        Some((span, TraceParent { hops: parent.hops.saturating_add(1), ..parent }))
+    }
+
+    pub fn is_enabled(&self) -> bool {
+        self.0.get().is_some()
     }
 
     /// Returns a call's trace context, if the call is sampled.
@@ -189,6 +203,31 @@ impl Traces {
 }
 
 impl CallSpan {
+    fn start(
+        tracer: &SdkTracer,
+        span: SpanBuilder,
+        workload: &str,
+        method: &str,
+        headers: &mut Vec<(String, String)>,
+    ) -> Option<CallSpan> {
+        let parent = TraceContextPropagator::new().extract(&HeaderExtractor(headers));
+        let attributes = [
+            KeyValue::new("shardloom.workload", workload.to_owned()),
+            KeyValue::new("shardloom.method", method.to_owned()),
+        ];
+        let span = CallSpan(span.with_attributes(attributes).start_with_context(tracer, &parent));
+        if !span.0.span_context().is_sampled() {
+            return None;
+        }
+        TraceContextPropagator::new().inject_context(&span.context().0, &mut HeaderInjector(headers));
+        Some(span)
+    }
+
+    /// Returns the context of the span's children.
+    pub fn context(&self) -> TraceContext {
+        TraceContext(Context::new().with_remote_span_context(self.0.span_context().clone()))
+    }
+
     /// Ends the span. `is_failure` is set if the cluster or the guest caused an error.
     pub fn finish(mut self, outcome: &'static str, is_failure: bool) {
         self.0.set_attribute(KeyValue::new("shardloom.outcome", outcome));
