@@ -21,7 +21,7 @@ use crate::spec_fields::SpecFields;
 /// `callers`, `key_limits`, `host_only` and `require_labels` unless the request has that field. A null
 /// `shard_function` selects the built-in one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
-#[schemars(deny_unknown_fields, extend("required" = [COMPONENT]))]
+#[schemars(inline, deny_unknown_fields, extend("required" = [COMPONENT]))]
 pub struct Manifest {
     /// The version's component and deploy options.
     #[schemars(flatten)]

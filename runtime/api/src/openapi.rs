@@ -250,13 +250,14 @@ mod tests {
     use std::collections::BTreeSet;
 
     use super::*;
-    use crate::{nodes, shards, status, workloads};
+    use crate::{applications, nodes, shards, status, workloads};
 
     fn sample_description() -> Value {
         let operations = [
             status::STATUS.operation(),
             nodes::REMOVE.operation(),
             shards::SHARDS.operation(),
+            applications::DEPLOY.operation(),
             workloads::DEPLOY.operation(),
             workloads::SHOW.operation(),
             workloads::LIST.operation(),

@@ -28,6 +28,16 @@ export function commandOf(action) {
 const workload = (/** @type {string} */ name) => `/v1/workloads/${segment(name)}`;
 
 /**
+ * Returns the option that limits a command to a gateway. Without it, the name refers to the whole application.
+ *
+ * @param {string} name
+ * @param {number} expect
+ */
+function workloadOnly(name, expect) {
+  return cluster.applications?.some((application) => application.name === name) ? { expect } : undefined;
+}
+
+/**
  * @param {string} name
  * @param {number} version
  * @returns {Action}
@@ -36,6 +46,7 @@ export function promote(name, version) {
   return {
     label: "Promote to all shards",
     command: ["promote", name],
+    options: workloadOnly(name, version),
     role: "deployer",
     method: "POST",
     path: `${workload(name)}/promote`,
@@ -55,6 +66,7 @@ export function rollBack(name, expect, to) {
   return {
     label: to === undefined ? "Roll back canary" : `Roll back to version ${to}`,
     command: ["rollback", name, ...(to === undefined ? [] : ["--to", String(to)])],
+    options: workloadOnly(name, expect),
     kind: "quiet",
     role: "deployer",
     method: "POST",

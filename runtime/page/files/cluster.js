@@ -5,7 +5,7 @@ import { doubt, follow } from "./follow.js";
 import { ShardMap } from "./shard-map.js";
 import { shortId } from "./words.js";
 
-/** @import { Happening, Member, Status, Traffic, Workload } from '../shapes.js' */
+/** @import { Application, Happening, Member, Status, Traffic, Workload } from '../shapes.js' */
 /** @import { Link } from './follow.js' */
 /** @import { Moved } from './shard-map.js' */
 
@@ -15,6 +15,8 @@ const STATUS_EVERY_MS = 3_000;
 const MOVING_EVERY_MS = 1_000;
 /** How often traffic is read. */
 const TRAFFIC_EVERY_MS = 5_000;
+/** How often the applications are read while nothing happens. */
+const APPLICATIONS_EVERY_MS = 10_000;
 /** Events come in groups: so long after the first of them is the cluster asked. */
 const GATHER_MS = 150;
 /** How often what waits looks whether somebody looks at the page again. */
@@ -25,13 +27,15 @@ const EACH_SHARD_MS = 0.5;
 /** Events that are kept for people. */
 const HAPPENINGS_MAX = 200;
 
-/** @typedef {'status' | 'shards' | 'moved' | 'workloads' | 'traffic' | 'happened' | 'link'} Topic */
+/** @typedef {'status' | 'shards' | 'moved' | 'applications' | 'workloads' | 'traffic' | 'happened' | 'link'} Topic */
 
 class Cluster extends EventTarget {
   /** @type {Status | null} */
   status = null;
   /** @type {Workload[] | null} */
   workloads = null;
+  /** @type {Application[] | null} */
+  applications = null;
   /** @type {Traffic | null} */
   traffic = null;
   /** @type {Happening[]} the newest first */
@@ -78,6 +82,12 @@ class Cluster extends EventTarget {
       () => Infinity,
       signal,
     );
+    // A release that changes no version has no event.
+    const applications = again(
+      () => this.#readApplications(signal),
+      () => APPLICATIONS_EVERY_MS,
+      signal,
+    );
     again(
       () => this.#readTraffic(signal),
       () => TRAFFIC_EVERY_MS,
@@ -87,7 +97,7 @@ class Cluster extends EventTarget {
       const isBack = link.state === "live" && this.link.state === "lost";
       this.link = link;
       this.#tell("link");
-      if (isBack) [status, shards, workloads].forEach((ask) => ask(0));
+      if (isBack) [status, shards, workloads, applications].forEach((ask) => ask(0));
     };
     const happened = (/** @type {Happening} */ event) => {
       this.happenings.unshift(event);
@@ -96,7 +106,7 @@ class Cluster extends EventTarget {
       this.#move(this.shards.take(event));
       status(GATHER_MS);
       if (isOfShards(event)) shards(this.#shardsPause());
-      if (event.name !== undefined) workloads(GATHER_MS);
+      if (event.name !== undefined) [workloads, applications].forEach((refresh) => refresh(GATHER_MS));
     };
     // What ends it for good is a token that is valid no more, and that is told where requests are sent.
     follow({ happened, linked }, signal).catch(() => {});
@@ -109,6 +119,7 @@ class Cluster extends EventTarget {
     Object.assign(this, {
       status: null,
       workloads: null,
+      applications: null,
       traffic: null,
       happenings: [],
       shards: new ShardMap(),
@@ -205,7 +216,7 @@ class Cluster extends EventTarget {
    * Requests a topic's data, and reports a failure to its listeners.
    *
    * @template T
-   * @param {'status' | 'shards' | 'workloads' | 'traffic'} topic
+   * @param {'status' | 'shards' | 'applications' | 'workloads' | 'traffic'} topic
    * @param {AbortSignal} signal
    * @returns {Promise<T>}
    */
@@ -243,6 +254,12 @@ class Cluster extends EventTarget {
   async #readWorkloads(signal) {
     this.workloads = await this.#read("workloads", signal);
     this.#tell("workloads");
+  }
+
+  /** @param {AbortSignal} signal */
+  async #readApplications(signal) {
+    this.applications = await this.#read("applications", signal);
+    this.#tell("applications");
   }
 
   /** @param {AbortSignal} signal */

@@ -1,6 +1,7 @@
 // The frame of the page: who has signed in, which view is shown, and whether the node answers.
 
 import { onSignedOut, signIn, signOut, signedIn } from "./api.js";
+import { applicationsView } from "./applications-view.js";
 import { cluster } from "./cluster.js";
 import { fill, make, say } from "./dom.js";
 import { mapView } from "./map-view.js";
@@ -22,6 +23,7 @@ import { workloadsView } from "./workloads-view.js";
 const VIEWS = {
   now: { title: "Overview", view: nowView },
   map: { title: "Map", view: mapView },
+  applications: { title: "Applications", view: applicationsView },
   workloads: { title: "Workloads", view: workloadsView },
   object: { title: "Object", view: objectView },
 };

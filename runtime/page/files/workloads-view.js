@@ -2,6 +2,7 @@
 
 import { deleteState, pause, promote, resume, rollBack, undeploy } from "./actions.js";
 import { read } from "./api.js";
+import { applicationLink, applicationsOf } from "./application-names.js";
 import { cluster } from "./cluster.js";
 import { command, doing } from "./doing.js";
 import { fill, list, make, say } from "./dom.js";
@@ -22,7 +23,7 @@ const COUNT_EVERY_MS = 2_000;
  * @param {AbortSignal} signal
  */
 export function workloadsView(place, signal) {
-  const names = make("ul", { class: "names" });
+  const names = make("nav", { class: "workload-groups", "aria-label": "Workloads" });
   const details = make("div", { class: "details" });
   const none = make(
     "div",
@@ -31,7 +32,7 @@ export function workloadsView(place, signal) {
     command("shardloom deploy target/guests/counter.wasm"),
   );
   const failure = make("p", { class: "result bad", role: "status" });
-  fill(place, make("h1", {}, "Workloads"), failure, none, make("nav", { "aria-label": "Workloads" }, names), details);
+  fill(place, make("h1", {}, "Workloads"), failure, none, names, details);
   let chosen = "";
   let shown = "";
   let open = new AbortController();
@@ -43,7 +44,7 @@ export function workloadsView(place, signal) {
     say(failure, why ? `Cannot read the current workloads: ${why}.` : "");
     if (!workloads) return;
     none.hidden = workloads.length > 0;
-    list(names, workloads, (workload) => workload.name, nameRow);
+    list(names, groupByApplication(workloads), ({ application }) => application, groupRow);
     const name = chosen || (workloads[0]?.name ?? "");
     const isDeployed = workloads.some((workload) => workload.name === name);
     for (const anchor of names.querySelectorAll("a")) {
@@ -57,11 +58,61 @@ export function workloadsView(place, signal) {
     open = new AbortController();
     fill(details, isDeployed ? one(name, open.signal) : name && make("p", { class: "card" }, `${name} is not deployed.`));
   };
-  cluster.watch(["workloads", "status"], show, signal);
+  cluster.watch(["workloads", "applications", "status"], show, signal);
   return (/** @type {string[]} */ [name = ""]) => {
     chosen = name;
     show();
   };
+}
+
+/** @typedef {{ application: string, workloads: Workload[] }} WorkloadGroup */
+
+/**
+ * Returns a group for each application, and then one without a name for all other workloads.
+ *
+ * @param {Workload[]} workloads
+ * @returns {WorkloadGroup[]}
+ */
+function groupByApplication(workloads) {
+  const groups = (cluster.applications ?? []).map((application) => ({
+    application: application.name,
+    workloads: workloads.filter(({ name }) => application.workloads.includes(name)),
+  }));
+  const grouped = new Set(groups.flatMap((group) => group.workloads));
+  groups.push({ application: "", workloads: workloads.filter((workload) => !grouped.has(workload)) });
+  return groups.filter((group) => group.workloads.length > 0);
+}
+
+/** @param {WorkloadGroup} first */
+function groupRow({ application }) {
+  const link = application && applicationLink(application, application);
+  const title = make("p", { class: "note" }, link ? "Application " : "Other workloads", link);
+  const names = make("ul", { class: "names" });
+  const show = (/** @type {WorkloadGroup} */ { workloads }) => {
+    title.hidden = !cluster.applications?.length;
+    list(names, workloads, (workload) => workload.name, nameRow);
+  };
+  return { element: make("div", { class: "workload-group" }, title, names), show };
+}
+
+/**
+ * Warns that the buttons of a workload do not change the rest of its application.
+ *
+ * @param {string} name
+ * @param {AbortSignal} signal
+ */
+function membershipNote(name, signal) {
+  const element = make("p", { class: "note" });
+  let shown = "";
+  const show = () => {
+    const [application = ""] = applicationsOf(name);
+    if (application === shown) return;
+    shown = application;
+    const parts = ["These buttons change only this workload. To roll back a whole release, open ", applicationLink(application, application), "."];
+    fill(element, ...(application ? parts : []));
+  };
+  cluster.watch(["applications"], show, signal);
+  return element;
 }
 
 /** @param {Workload} first */
@@ -206,7 +257,7 @@ function one(name, signal) {
     fencePart(name, signal),
     facts,
     versions,
-    make("div", { class: "card" }, actions),
+    make("div", { class: "card workload-actions" }, membershipNote(name, signal), actions),
     past,
     workflowRuns(name, signal),
     objectList(name, signal),
