@@ -1,5 +1,7 @@
 // Applies `http:` grants to a mocked request as a node does. No name is resolved, so only `localhost` counts as private.
 
+/// <reference types="node" />
+
 import { BlockList, isIPv4 } from "node:net";
 
 const PRIVATE_V4 = blockListOf(
