@@ -81,6 +81,10 @@ pub(crate) mod http_handler {
     }
 }
 
+pub(crate) mod intl {
+    wasmtime::component::bindgen!({ path: "../../wit", interfaces: "import shardloom:shard/intl@0.1.0;" });
+}
+
 pub(crate) mod text {
     wasmtime::component::bindgen!({ path: "../../wit", interfaces: "import shardloom:shard/text@0.1.0;" });
 }

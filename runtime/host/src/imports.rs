@@ -4,6 +4,7 @@ use wasmtime::component::{HasSelf, Linker};
 
 use crate::bindings::class::shardloom::shard::{ephemeral_frames, sockets, transaction};
 use crate::bindings::crypto::shardloom::shard::crypto;
+use crate::bindings::intl::shardloom::shard::intl;
 use crate::bindings::objects::shardloom::shard::objects;
 use crate::bindings::partial_commits::shardloom::shard::partial_commits;
 use crate::bindings::shard_handler::shardloom::shard::{
@@ -50,6 +51,7 @@ pub(crate) fn link<'a>(
     sql_cursors::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     text::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    intl::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     crypto::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     logging::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     config::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

@@ -23,6 +23,7 @@
 //!   `erasure`, `ranges`, `sockets`, `discard`, and `queries` and `feed` (with `gateway`).
 //! - Each object's database: [`sql`], and `sql_import` for guests.
 //! - Cryptography for guests: `crypto`, built on [`shardloom_crypto`].
+//! - Locales and time zones for guests: `intl`, built on [`shardloom_intl`].
 //! - Plug-ins: [`shard_function`] and [`weigher`], built on `pure`.
 
 pub mod call;
@@ -67,6 +68,7 @@ mod gateway_request;
 mod guest;
 mod http;
 mod imports;
+mod intl;
 mod keyvalue;
 mod limiter;
 mod loader;

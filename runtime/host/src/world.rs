@@ -20,7 +20,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 28] = [
+const HANDLER_GRANTS: [&str; 29] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -39,6 +39,7 @@ const HANDLER_GRANTS: [&str; 28] = [
     "shardloom:shard/sql-cursors@0.1.",
     "shardloom:shard/shard-info@0.1.",
     CRYPTO,
+    "shardloom:shard/intl@0.1.",
     "shardloom:shard/objects@0.1.",
     "shardloom:shard/partial-commits@0.1.",
     "wasi:logging/logging@0.1.0-draft",

@@ -24,23 +24,35 @@ const LIBRARY_OWNERS: [(&str, &str); 14] = [
 ];
 
 /// Each runtime crate, and the runtime crates that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 17] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 18] = [
     ("runtime/sharding", &[]),
     ("runtime/protocol", &["sharding"]),
     ("runtime/objects", &["sharding", "protocol"]),
     ("runtime/control", &["sharding", "protocol"]),
     ("runtime/api", &["sharding", "protocol", "control"]),
     ("runtime/crypto", &[]),
+    ("runtime/intl", &[]),
     ("runtime/page", &[]),
     ("runtime/store", &["sharding"]),
     ("runtime/threads", &[]),
     ("runtime/transport", &["sharding", "threads"]),
     ("runtime/discovery", &[]),
-    ("runtime/host", &["sharding", "protocol", "objects", "crypto"]),
+    ("runtime/host", &["sharding", "protocol", "objects", "crypto", "intl"]),
     ("runtime/backup", &["sharding", "protocol", "objects", "api"]),
     (
         "runtime/cli",
-        &["sharding", "protocol", "objects", "control", "api", "backup", "crypto", "transport", "host"],
+        &[
+            "sharding",
+            "protocol",
+            "objects",
+            "control",
+            "api",
+            "backup",
+            "crypto",
+            "intl",
+            "transport",
+            "host",
+        ],
     ),
     ("runtime/cluster", &["sharding", "protocol", "control", "store", "threads", "transport", "discovery"]),
     (
