@@ -13,7 +13,6 @@ import { tolerant } from "./class-settings.js";
 import { declaredMigrations } from "./declared-migrations.js";
 import { MARKS, globalsUsedBy, modulesFor } from "./globals.js";
 import { interfaces } from "./interfaces.js";
-import { Named, namedBy, usedBy } from "./intl/named.js";
 import { NODE_POLYFILLS, PACKAGE_OPTIONS, nodeModules } from "./node-modules.js";
 import { GENERATED, placesOf } from "./places.js";
 import { POLYFILLS, POLYFILL_IMPORT, nativeEngine, withoutNativeEncodings } from "./polyfills.js";
@@ -43,7 +42,10 @@ const COMMON = [
 /** Matches code that can create a promise. A shard handler without any keeps the synchronous export, which is smaller and faster. */
 const ASYNCHRONOUS = /\b(async|fromAsync|Promise|queueMicrotask)\b/;
 /** What of `Intl` a guest has not. It is undefined there, which is how packages find out. */
-const INTL_ABSENT = /\bIntl\.(DisplayNames|DurationFormat|ListFormat|Locale|PluralRules|RelativeTimeFormat|Segmenter|getCanonicalLocales|supportedValuesOf)\b/g;
+const INTL_ABSENT = /\bIntl\.(DisplayNames|DurationFormat|Locale|Segmenter|getCanonicalLocales|supportedValuesOf)\b/g;
+/** Matches code that needs the host's locale data. */
+const INTL_USE = /\.toLocale(Date|Time)?String\b|localeCompare|Collator|(DateTime|List|Number|RelativeTime)Format|PluralRules/;
+const WITH_INTL = { "src/web/locales.js": 'import * as intl from "../intl/index.js"; import { install } from "../intl/install.js"; install(intl);' };
 const SQL_MODULE = "src/sql/index.js";
 const DRIZZLE_MIGRATOR = /[\\/]drizzle-orm[\\/]durable-sqlite[\\/]migrator\./;
 const MIGRATOR_NOTE =
@@ -117,10 +119,11 @@ export async function survey(handler, minify, isFetch = undefined) {
   const isBuffered = isHttp && Boolean(isFetch || exportsOwnHttpHandler(plain.script));
   const exported = [isHttp ? "wasi:http/handler@0.3.0" : `shardloom:shard/${isAsync ? "async-handler" : "handler"}@0.1.0`];
   if (isBuffered) exported.push("shardloom:shard/http-handler@0.1.0");
-  const [named, notes] = [new Named(), new Set()];
+  const notes = new Set();
+  let mentionsIntl = false;
   for (const path of plain.used.filter((path) => !path.startsWith(join(SDK, "src", sep)) && !POLYFILLS.test(path) && !NODE_POLYFILLS.test(path))) {
     const [text, isOwn] = [readFileSync(path, "utf8"), !path.includes(`${sep}node_modules${sep}`)];
-    named.add(isOwn ? namedBy(text) : usedBy(text));
+    mentionsIntl ||= INTL_USE.test(text);
     for (const [name] of isOwn ? text.matchAll(INTL_ABSENT) : []) notes.add(`components do not support ${name}: install a polyfill, such as one from FormatJS`);
   }
   if (!wrangler && plain.used.some((path) => DRIZZLE_MIGRATOR.test(path))) notes.add(MIGRATOR_NOTE);
@@ -129,8 +132,10 @@ export async function survey(handler, minify, isFetch = undefined) {
   if (note !== undefined) notes.add(note);
   const hasClass = uses("src/class/durable.js");
   const ranges = isHttp && !BUCKET_SCAN.test(code) ? WITHOUT_RANGES : {};
+  // A mention in unused code does not count, because other runtimes lack the interface.
+  const intl = mentionsIntl && INTL_USE.test(code) ? WITH_INTL : {};
   async function bundle(entry) {
-    const shared = [generated({ entry, globals, isAsync, isHttp, isBuffered }), standIns({ "src/web/locales.js": named.module(), "src/class/features.js": featuresFor(code), ...ranges }), ...resolvers];
+    const shared = [generated({ entry, globals, isAsync, isHttp, isBuffered }), standIns({ "src/class/features.js": featuresFor(code), ...intl, ...ranges }), ...resolvers];
     const isDescription = entry === "described";
     const common = isHttp && (await bundleWith({ project, isScan: true, plugins: [withoutPolyfills, ...WITHIN_COMMON, ...shared] }));
     const isCommon = common && common.imports.every((one) => COMMON.includes(one));
@@ -176,11 +181,11 @@ async function withGlobals(resolvers, project) {
   }
 }
 
-/** Returns a bundle without the polyfills, and without `serve`, SQL and the class runtime, which merely accept promises. esbuild starts each module with its path. */
+/** Returns a bundle without the polyfills, and without the parts of the SDK that merely accept promises or define locale methods. esbuild starts each module with its path. */
 function codeToScan({ script, inputs }) {
   const headings = new Set(inputs.map((input) => `// ${input}`));
   const skipped = join(SDK, "src/index.js");
-  const skippedDirectories = ["src/class", "src/sql"].map((path) => join(SDK, path, sep));
+  const skippedDirectories = ["src/class", "src/intl", "src/sql"].map((path) => join(SDK, path, sep));
   let isSkipped = false;
   const lines = script.split("\n").filter((line) => {
     if (headings.has(line)) isSkipped = POLYFILLS.test(line) || resolve(line.slice(3)) === skipped || skippedDirectories.some((directory) => resolve(line.slice(3)).startsWith(directory));

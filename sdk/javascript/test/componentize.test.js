@@ -9,6 +9,8 @@ import { dirname, join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
+import { LOCALES } from "./intl/cases.js";
+
 const SDK = fileURLToPath(new URL("..", import.meta.url));
 const skip = existsSync(join(SDK, "node_modules/esbuild")) ? false : "the compiler is not here: `npm ci` fetches it";
 
@@ -126,8 +128,8 @@ test("what would be wrong on a cluster is said by the build, with its line", { s
       ['export const answer = serve(() => "");', /^failed: .*exports no handler/],
       ['const first = state.get("a"); export default serve(() => first);', /^failed: .*state can be read only during a call[^]*handler\.js:2/],
       [
-        "const id = Math.random();\nconst begun = new Date();\nexport default serve(() => `${id} ${begun} ${new Intl.ListFormat()}`);",
-        /^note: components do not support Intl.ListFormat.*\nnote: handler.js:2 generates random numbers in top-level code, .* each time an instance starts/,
+        "const id = Math.random();\nconst begun = new Date();\nexport default serve(() => `${id} ${begun} ${new Intl.Segmenter()}`);",
+        /^note: components do not support Intl.Segmenter.*\nnote: handler.js:2 generates random numbers in top-level code, .* each time an instance starts/,
       ],
       ["const begun = Date.now();\nexport default serve(() => `${begun}`);", /^note: handler.js:2 reads the clock in top-level code, .* each time an instance starts/],
       ['const day = new Date(0), url = new URL("http://a");\nexport default serve(() => `${day} ${url} ${Date.now()} ${process.env.A}`);', /^$/],
@@ -179,6 +181,29 @@ test("only handlers that use crypto.subtle import it, and importing a key needs 
       assert.match(await build(project), notes, source);
       assert.equal((await readFile(join(project, "out.wasm"))).includes("shardloom:shard/crypto@"), importsCrypto, source);
     }
+  } finally {
+    await rm(project, { recursive: true, force: true });
+  }
+});
+
+test("only handlers that use Intl import it, and locales and zones add nothing to the component", { skip }, async () => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  const built = async (source, notes) => {
+    await put(join(project, "handler.js"), `import { serve } from "@shardloom/guest";\n${source}\nexport default serve(() => String(value));\n`);
+    assert.match(await build(project), notes, source);
+    const component = await readFile(join(project, "out.wasm"));
+    return { size: component.length, importsIntl: component.includes("shardloom:shard/intl@") };
+  };
+  const formatters = (locales, zones) => `const zones = ${JSON.stringify(zones)};
+    const value = ${JSON.stringify(locales)}.map((locale) => new Intl.DateTimeFormat(locale, { timeZone: zones[0] }));`;
+  try {
+    const plain = await built("const unused = (one) => one.localeCompare('a'), value = 1;", /^$/);
+    const one = await built(formatters(["en"], ["UTC"]), /^$/);
+    const all = await built(formatters(LOCALES, Intl.supportedValuesOf("timeZone")), /^$/);
+    assert.deepEqual([plain.importsIntl, one.importsIntl], [false, true]);
+    // The names themselves take a few pages of memory.
+    assert.ok(all.size - one.size < 200_000, `${one.size} and ${all.size} bytes`);
+    await built('const value = (1).toLocaleString("de");', /^note: handler.js:2 formats or compares with a locale in top-level code/);
   } finally {
     await rm(project, { recursive: true, force: true });
   }

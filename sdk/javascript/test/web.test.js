@@ -78,10 +78,10 @@ test("what a guest has not is missing in its tests, too, and is there again afte
   const identical = serve(() => String([Request === OwnRequest, URL === OwnURL, typeof setTimeout(() => {}, 1).close().toJSON()]));
   assert.equal(world.call(identical, "key").text, "true,true,number");
   assert.deepEqual([Request === OwnRequest, URL === OwnURL], [false, false]);
-  const zoned = serve(() => new Date(0).toLocaleString("en", { timeZone: "Europe/Berlin" }));
-  assert.throws(() => world.call(zoned, "key"), /time zone Europe\/Berlin is not in this component/);
+  const zoned = serve(() => new Date(0).toLocaleString("en", { dayPeriod: "long" }));
+  assert.throws(() => world.call(zoned, "key"), /does not support the option dayPeriod/);
   clearTimeout(setTimeout(() => {}, 1));
-  assert.match(new Date(0).toLocaleString("en", { timeZone: "Europe/Berlin" }), /1:00/);
+  assert.match(new Date(0).toLocaleString("en", { dayPeriod: "long" }), /night|morning/);
 });
 
 test("a framework over fetch answers", async () => {

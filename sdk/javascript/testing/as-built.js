@@ -8,7 +8,6 @@ import { relative, sep } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 
 import { GLOBALS } from "../bin/globals.js";
-import { namedBy, usedBy } from "../bin/intl/named.js";
 import { POLYFILLS } from "../bin/polyfills.js";
 import { readTextFile } from "../bin/text-files.js";
 import { MENTIONS_NODE_GLOBAL, NODE_GLOBALS, NODE_GLOBAL_NAMES, bundledSource, resolveBundled } from "./packages.js";
@@ -28,7 +27,7 @@ const NODE_DEFINED = Object.fromEntries(NODE_GLOBAL_NAMES.flatMap((name) => ["",
 const DEFINED = {
   // `typeof` finds them undefined, and any other use is an error that says why.
   ...Object.fromEntries(OF_NODE.map((name) => [name, `${name}_which_a_guest_has_not`])),
-  Intl: "__shardloom.Intl",
+  Intl: "__shardloomIntl",
   "process.env": "__shardloomEnv",
   "process.env.NODE_ENV": '"production"',
 };
@@ -73,7 +72,7 @@ export async function loadAsBuilt(url, context, next) {
   const made = (source) => ({ format: "module", source, shortCircuit: true });
   if (context.importAttributes?.type === "text" || path.endsWith(".sql")) return made(`export default ${JSON.stringify(readTextFile(path))};`);
   const isPackage = url.includes("/node_modules/");
-  if (path.endsWith(".json") && !isPackage) return made(`${naming(namedBy(readTextFile(path)))}export default JSON.parse(${JSON.stringify(readTextFile(path))});`);
+  if (path.endsWith(".json") && !isPackage) return made(`export default JSON.parse(${JSON.stringify(readTextFile(path))});`);
   const isTyped = /\.m?ts$/.test(path);
   const bundled = bundledSource(url);
   const loaded = bundled !== undefined || isTyped ? made(bundled ?? readTextFile(path)) : await next(url, context);
@@ -84,7 +83,7 @@ export async function loadAsBuilt(url, context, next) {
   const isChanged = usesNode || (isOwn && MENTIONS.test(source));
   if (isOwn || bundled !== undefined) ofGuest.add(url);
   const usesWeb = (isOwn || (isPackage && ofGuest.has(url))) && MENTIONS_WEB.test(source);
-  let banner = naming(isOwn ? namedBy(source) : usedBy(source));
+  let banner = isChanged ? `import { Intl as __shardloomIntl } from "${here("../src/intl/index.js")}";` : "";
   // Top-level code may use the host before the test has imported it.
   if (isChanged || usesWeb || (ofGuest.has(url) && IMPORTS_HOST.test(source))) banner += `import "${here("./world.js")}";`;
   if (usesWeb) banner += `import { web as __shardloomWeb } from "${here("./guest.js")}";`;
@@ -103,9 +102,4 @@ export async function loadAsBuilt(url, context, next) {
     define: { ...(isChanged && DEFINED), ...(usesNode && NODE_DEFINED), ...(usesWeb && WEB_DEFINED) },
   });
   return made(code);
-}
-
-/** The beginning of a module that says what it has named; it has no line of its own. */
-function naming(named) {
-  return `import * as __shardloom from "${here("./own-modules.js")}"; __shardloom.named.add(${JSON.stringify(named)});`;
 }

@@ -7,8 +7,8 @@ import { promiseHooks } from "node:v8";
 import * as globals from "shardloom-test:globals";
 
 import { context } from "../src/context.js";
+import * as intl from "../src/intl/index.js";
 import { install } from "../src/intl/install.js";
-import { PARTS } from "./own-modules.js";
 
 const machineNow = Date.now;
 const machinePerformance = performance;
@@ -105,7 +105,7 @@ export function asGuest(start, clock) {
     withoutZone("toTimeString"),
   ];
   const before = shown.map(([object, name]) => [object, name, Object.getOwnPropertyDescriptor(object, name)]);
-  const uninstall = install(PARTS);
+  const uninstall = install(intl);
   for (const [object, name, descriptor] of shown) Object.defineProperty(object, name, { ...descriptor, configurable: true });
   running++;
   return () => {

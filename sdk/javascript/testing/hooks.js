@@ -40,6 +40,7 @@ const HTTP = "wasi:http/types@0.3.0";
 export async function resolve(specifier, context, next) {
   if (specifier === HTTP) return { url: new URL("./http.js", import.meta.url).href, shortCircuit: true };
   if (specifier === "shardloom:shard/crypto@0.1.0") return { url: new URL("./crypto.js", import.meta.url).href, shortCircuit: true };
+  if (specifier === "shardloom:shard/intl@0.1.0") return { url: new URL("./intl.js", import.meta.url).href, shortCircuit: true };
   if (specifier === "shardloom:shard/sql@0.1.0") return { url: new URL("./sql.js", import.meta.url).href, shortCircuit: true };
   if (/^@shardloom\/guest(\/|$)/.test(specifier)) return next(specifier, { ...context, parentURL: import.meta.url });
   if (Object.hasOwn(NAMES, specifier) || specifier === ALL_GLOBALS) return { url: specifier, shortCircuit: true };

@@ -1,36 +1,28 @@
 // Puts `Intl`, and all methods that go by a locale, in the place of those that the engine has. Those of QuickJS pass over the locale.
 
-import { defined, lacking } from "./tables.js";
-
-/** `parts` has the modules `numbers`, `dates` and `order`, as far as a handler needs them. Gives `Intl`. */
-export function intlOf({ numbers, dates, order }) {
-  return defined({ NumberFormat: numbers?.NumberFormat, DateTimeFormat: dates?.DateTimeFormat, Collator: order?.Collator });
-}
-
-/** Installs these parts; gives what undoes it. */
-export function install(parts) {
-  const { numbers, dates, order } = parts;
+/** Installs the module `index.js`, unless the build has left it out. Returns a function that undoes this. */
+export function install(intl = undefined) {
   function number(locales, options) {
-    return new (needed(numbers, "toLocaleString").NumberFormat)(locales, options).format(this.valueOf());
+    return needed(intl, "toLocaleString").formatNumber(this.valueOf(), locales, options);
   }
   function compare(other, locales, options) {
-    return needed(order, "localeCompare").compared(this, other, locales, options);
+    return needed(intl, "localeCompare").compareTexts(this, other, locales, options);
   }
-  function date(name, shown) {
+  function date(name) {
     function text(locales, options) {
-      return needed(dates, name).dateText(this, shown, locales, options);
+      return needed(intl, name).formatDate(this, name, locales, options);
     }
     return [Date.prototype, name, text];
   }
   const own = [
-    [globalThis, "Intl", intlOf(parts)],
+    [globalThis, "Intl", intl?.Intl ?? {}],
     [Number.prototype, "toLocaleString", number],
     [BigInt.prototype, "toLocaleString", number],
     [Array.prototype, "toLocaleString", listed],
     [Object.getPrototypeOf(Uint8Array.prototype), "toLocaleString", listed],
-    date("toLocaleString", "all"),
-    date("toLocaleDateString", "date"),
-    date("toLocaleTimeString", "time"),
+    date("toLocaleString"),
+    date("toLocaleDateString"),
+    date("toLocaleTimeString"),
     [String.prototype, "localeCompare", compare],
     [String.prototype, "toLocaleLowerCase", lowered],
     [String.prototype, "toLocaleUpperCase", raised],
@@ -54,7 +46,7 @@ function listed(locales, options) {
 /** Whether the language has an i with a dot and one without. Those that have other rules of their own are refused. */
 function isTurkic(locales, refused) {
   const [language] = String([locales].flat()[0] ?? "").toLowerCase().split("-");
-  if (refused.includes(language)) throw lacking(`case mapping for "${language}"`, "use toUpperCase or toLowerCase");
+  if (refused.includes(language)) throw new RangeError(`components do not support case mapping for "${language}": use toUpperCase or toLowerCase`);
   return language === "tr" || language === "az";
 }
 

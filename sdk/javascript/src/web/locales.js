@@ -1,5 +1,5 @@
-// In each component: nothing that goes by a locale gives a wrong answer. Where a handler uses some, `bin/intl/named.js` makes this file.
+// Replaces the engine's methods that ignore their locale. If a handler uses one, the build passes them `intl/index.js` here.
 
 import { install } from "../intl/install.js";
 
-install({});
+install();

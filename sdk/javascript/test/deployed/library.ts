@@ -2,6 +2,7 @@
 
 import { config, json, methods } from "@shardloom/guest";
 
+import { evaluate } from "../intl/evaluate.js";
 import { surrogates } from "./surrogates.ts";
 
 const TONE = process.env.TONE;
@@ -27,7 +28,8 @@ export const handler = methods({
     const berlin = date.toLocaleString("de-DE", { dateStyle: "full", timeStyle: "long", timeZone: "Europe/Berlin" });
     return json([berlin, date.toLocaleString(), date.getHours(), String(date), new Date(2031, 0, 1).toISOString()]);
   },
+  intl: (request) => json(JSON.parse(request.text()).map(evaluate)),
   ...surrogates,
   clock: () => json(performance.now() >= 0 && Math.abs(performance.timeOrigin + performance.now() - Date.now()) < 1000),
-  absent: (request) => json([typeof WebAssembly, typeof Intl.Segmenter, refusal(() => (1).toLocaleString(request.text()))]),
+  absent: (request) => json([typeof WebAssembly, typeof Intl.Segmenter, refusal(() => (1.5).toLocaleString(request.text()))]),
 });
