@@ -59,8 +59,9 @@ export class TestNode {
    * @param {string} template
    */
   async deployTemplate(name, language, template) {
-    await promisify(execFile)(BINARY, ["new", name, "--lang", language, "--template", template], { cwd: this.#directory });
-    return this.cluster.command("deploy", join(this.#directory, name));
+    const parent = mkdtempSync(join(this.#directory, "checkout-"));
+    await promisify(execFile)(BINARY, ["new", name, "--lang", language, "--template", template], { cwd: parent });
+    return this.cluster.command("deploy", join(parent, name));
   }
 
   /** @param {string} path */

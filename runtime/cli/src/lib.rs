@@ -12,6 +12,7 @@
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
 mod agents;
+mod application_members;
 mod bars;
 pub mod client;
 pub mod client_error;
@@ -22,6 +23,7 @@ pub mod damaged_components;
 mod deploy_options;
 pub mod descriptors;
 mod duration;
+mod environment_options;
 mod global;
 mod hints;
 mod listed_projects;
@@ -48,6 +50,7 @@ mod terms;
 mod token_file;
 mod upload;
 mod waiting;
+mod workload_names;
 
 pub use commands::Command;
 pub use commands::cluster::{members, repair};

@@ -1,5 +1,6 @@
 //! A project directory with a component's source, as created by `new` and built by `build`.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
 
@@ -8,9 +9,13 @@ use clap::ValueEnum;
 use serde::{Deserialize, Serialize};
 use shardloom_api::text::{confusable_hint, decode};
 use shardloom_host::site::rules::Routing;
+use shardloom_protocol::grant::Grant;
 use shardloom_protocol::key_from::KeyFrom;
 
 use crate::deploy_options::{DeployOptions, is_unset};
+use crate::environment_options::EnvironmentOptions;
+use crate::listed_projects::Listing;
+use crate::workload_names::WorkloadNames;
 
 /// Name of the project's manifest file.
 pub(crate) const PROJECT_FILE: &str = "shardloom.toml";
@@ -29,6 +34,17 @@ pub(crate) struct Project {
     pub(crate) deploy: DeployOptions,
     #[serde(default, skip_serializing_if = "is_unset")]
     pub(crate) gateway: GatewayOptions,
+    /// The deploy options of listed classes that have no manifest, by the name of their directory.
+    #[serde(default, skip_serializing_if = "is_unset")]
+    pub(crate) workloads: BTreeMap<String, DeployOptions>,
+    #[serde(default, rename = "env", skip_serializing_if = "is_unset")]
+    pub(crate) environments: BTreeMap<String, EnvironmentOptions>,
+    /// The application and environment that [`Project::with_listed`] has resolved this project for.
+    #[serde(skip)]
+    pub(crate) names: WorkloadNames,
+    /// The grants in `deploy` that a class has by default. A deploy omits those that its component cannot use.
+    #[serde(skip)]
+    pub(crate) sibling_grants: Vec<Grant>,
 }
 
 /// The `[gateway]` table. Paths are relative to `shardloom.toml`.
@@ -121,17 +137,24 @@ impl Project {
             language,
             deploy: DeployOptions::default(),
             gateway: GatewayOptions::default(),
+            workloads: BTreeMap::new(),
+            environments: BTreeMap::new(),
+            names: WorkloadNames::default(),
+            sibling_grants: Vec::new(),
         }
     }
 
-    /// Reads and validates the manifest of the project in `directory`.
+    /// Reads and validates the manifest of the project in `directory`. For a class without a manifest, returns
+    /// the project that its application defines.
     pub(crate) fn open(directory: &Path) -> anyhow::Result<Project> {
         let path = directory.join(PROJECT_FILE);
         if !path.exists()
             && let Ok(absolute) = directory.canonicalize()
-            && let Some(root) = absolute.ancestors().find(|parent| parent.join(PROJECT_FILE).exists())
+            && let Some(root) = absolute.ancestors().find(|parent| has_manifest(parent))
         {
-            bail!("{} not found; the enclosing project is {}", path.display(), root.display());
+            let missing =
+                || format!("{} not found; the enclosing project is {}", path.display(), root.display());
+            return Listing::find(directory).with_context(missing)?.with_context(missing)?.resolve(None);
         }
         let text = match std::fs::read(&path) {
             Ok(text) => text,
@@ -150,7 +173,15 @@ impl Project {
         if project.kind != ProjectKind::Workload && !is_unset(&project.deploy) {
             bail!("{}: remove [deploy], which does not apply to a {}", path.display(), project.kind);
         }
-        if project.deploy.shard_function.as_ref().is_some_and(|function| function.as_os_str().is_empty()) {
+        if project.kind != ProjectKind::Workload && !project.environments.is_empty() {
+            bail!("{}: remove [env], which does not apply to a {}", path.display(), project.kind);
+        }
+        for (name, options) in &project.environments {
+            options.check(name).with_context(|| path.display().to_string())?;
+        }
+        let tables = project.workloads.values().chain([&project.deploy]);
+        if tables.flat_map(|options| &options.shard_function).any(|function| function.as_os_str().is_empty())
+        {
             bail!("{}: shard_function is empty; name a .wasm file or a project directory", path.display());
         }
         Ok(project)
@@ -198,6 +229,10 @@ impl Project {
     pub(crate) fn component_path(&self, directory: &Path) -> PathBuf {
         directory.join(format!("{}.wasm", self.name))
     }
+}
+
+pub(crate) fn has_manifest(directory: &Path) -> bool {
+    directory.join(PROJECT_FILE).exists()
 }
 
 /// Returns whether a shard function argument names the built-in one. A file of that name is `./built-in`.

@@ -2,7 +2,7 @@
 // Translates a Wrangler project to a gateway project in the working directory. `shardloom build` runs this.
 //
 // CLOUDFLARE_ENV selects the environment. `--no-build` skips the command in the field `build`. `--dev` reads the
-// local secrets. `--report FILE` receives them as JSON, and whether there is such a command.
+// local secrets. `--report FILE` receives them as JSON, with the environment and whether there is such a command.
 
 /// <reference types="node" />
 
@@ -23,8 +23,8 @@ try {
   const project = generateProject(realpathSync(directory), process.cwd(), options);
   for (const note of project.notes) console.error(`note: ${note}`);
   writeProject(process.cwd(), project);
-  const { secrets, hasCustomBuild } = project;
-  if (values.report) writeFileSync(values.report, JSON.stringify({ secrets, hasCustomBuild }));
+  const { environment, secrets, hasCustomBuild } = project;
+  if (values.report) writeFileSync(values.report, JSON.stringify({ environment, secrets, hasCustomBuild }));
 } catch (error) {
   console.error(/** @type {Error} */ (error).message);
   process.exitCode = 1;

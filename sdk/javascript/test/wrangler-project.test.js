@@ -84,8 +84,8 @@ class Project {
 
   /** Returns the Worker's project file with the manifest's fields, and the notes. */
   worker() {
-    const { files, notes } = this.generate();
-    return { ...parse(files["shardloom.toml"]), ...JSON.parse(files["cloudflare-manifest.json"]), handler: files["handler.js"], notes: notes.join("\n") };
+    const { files, environment, notes } = this.generate();
+    return { environment, ...parse(files["shardloom.toml"]), ...JSON.parse(files["cloudflare-manifest.json"]), handler: files["handler.js"], notes: notes.join("\n") };
   }
 
   #run(script, ...args) {
@@ -190,17 +190,21 @@ test("an environment inherits settings, but no variables or bindings", () => {
   const env = { staging, live: { name: "talk", limits: { cpu_ms: 9 } } };
   const project = new Project({ env, limits: { cpu_ms: 7 }, define: { A: "1" }, alias: { c: "d" }, kv_namespaces: [{ binding: "CACHE" }] });
   const summary = ({ name, deploy, namespaces, classes, define, alias }) => [name, deploy.limits.deadline_ms, { ...deploy.config }, namespaces, classes, define, alias];
-  assert.deepEqual(summary(project.select("staging").worker()), ["chat-staging", 7, { STAGE: "1" }, { HALLS: "Room" }, ["Room"], {}, { c: "d" }]);
+  assert.deepEqual(summary(project.select("staging").worker()), ["chat", 7, { STAGE: "1" }, { HALLS: "Room" }, ["Room"], {}, { c: "d" }]);
   assert.deepEqual(summary(project.select("live").worker()), ["talk", 9, {}, {}, ["Room"], {}, { c: "d" }]);
   assert.match(project.worker().notes, /env.live does not inherit .*kv_namespaces, define, durable_objects, vars/);
   assert.throws(() => project.select("stagign").generate(), /env.stagign is missing: .* one of staging, live/);
   assert.throws(() => new Project({ env, trigers: 1 }).select("live").generate(), /\(environment live\): trigers is not supported/);
 });
 
-test("the name in shardloom.toml gets the environment's suffix", () => {
-  const project = new Project({ env: { Pre_Prod: {} } }, { "shardloom.toml": 'name = "talk"' });
-  assert.equal(project.worker().name, "talk");
-  assert.equal(project.select("Pre_Prod").worker().workload, "talk-pre-prod-objects");
+test("an environment has its own options in shardloom.toml, and inherits no hosts", () => {
+  const deploy = { hosts: ["chat.example"], grants: ["http:live.example"], config: { A: "1", B: "1" } };
+  const staging = { hosts: ["staging.example"], grants: ["http:test.example"], config: { B: "2" }, links: { mail: "mail" } };
+  const project = new Project({ vars: {}, env: { Pre_Prod: {}, staging: {} } }, { "shardloom.toml": stringify({ name: "talk", deploy, env: { staging } }) });
+  const summary = ({ workload, deploy, env }) => structuredClone([workload, deploy.grants, deploy.config, env]);
+  assert.deepEqual(summary(project.worker()), ["talk-objects", deploy.grants, deploy.config, undefined]);
+  assert.deepEqual(summary(project.select("Pre_Prod").worker()), ["talk-objects", deploy.grants, deploy.config, { Pre_Prod: { hosts: ["talk-pre-prod.localhost"], links: {} } }]);
+  assert.deepEqual(summary(project.select("staging").worker()), ["talk-objects", staging.grants, { A: "1", B: "2" }, { staging: { hosts: staging.hosts, links: staging.links } }]);
 });
 
 test("bindings that are only under env need a selection", () => {
@@ -211,8 +215,8 @@ test("bindings that are only under env need a selection", () => {
   assert.deepEqual(project.select("").worker().namespaces, {});
 });
 
-test("the components of another environment are removed", () => {
-  const project = new Project({}, { ".shardloom/wrangler/chat.wasm": "", ".shardloom/wrangler/objects/chat-objects.wasm": "" });
+test("the components of another name are removed", () => {
+  const project = new Project({ env: { staging: { name: "talk" } } }, { ".shardloom/wrangler/chat.wasm": "", ".shardloom/wrangler/objects/chat-objects.wasm": "" });
   const components = () => readdirSync(project.output, { recursive: true }).filter((name) => name.endsWith(".wasm"));
   project.translate();
   assert.equal(components().length, 2);
@@ -231,13 +235,13 @@ test("a file can select the environment", () => {
   ];
   for (const file of [".env", ".env.local"]) {
     for (const content of contents) {
-      assert.equal(new Project({}, { [file]: content }).worker().name, "chat-staging", `${content}`);
+      assert.equal(new Project({}, { [file]: content }).worker().environment, "staging", `${content}`);
     }
   }
   assert.match(new Project({}, { ".env": Buffer.from("CITY=Köln", "latin1") }).translate().stderr, /\.env is not valid UTF-8/);
   const unselected = [{ ".env": "# CLOUDFLARE_ENV=staging\n" }, { ".env/pyvenv.cfg": "" }, { ".env": contents[0], ".env.local": "CLOUDFLARE_ENV=\n" }];
-  for (const files of unselected) assert.equal(new Project({}, files).worker().name, "chat");
-  assert.equal(new Project({}, { ".env": contents[0] }).select("live").worker().name, "chat-live");
+  for (const files of unselected) assert.equal(new Project({}, files).worker().environment, undefined);
+  assert.equal(new Project({}, { ".env": contents[0] }).select("live").worker().environment, "live");
 });
 
 test("only development reads local secrets, from the files that Wrangler prefers", () => {
@@ -264,8 +268,8 @@ test("the custom build runs first, with Wrangler's directory and variables", () 
 
 test("the output of the Vite plugin replaces the Wrangler file", () => {
   const project = new Project({ main: "virtual:entry", assets: {}, env: { staging: {} } }, viteOutput({ name: "chat-staging", targetEnvironment: "staging", define: { A: "1" } }));
-  const { name, gateway, handler, define, notes } = project.worker();
-  assert.deepEqual([name, gateway.assets, define], ["chat-staging", "../../dist/client", {}]);
+  const { name, environment, gateway, handler, define, notes } = project.worker();
+  assert.deepEqual([name, environment, gateway.assets, define], ["chat", "staging", "../../dist/client", {}]);
   assert.match(handler, /"\.\.\/\.\.\/dist\/chat\/index.js"/);
   assert.match(notes, /^using dist.chat.wrangler.json .*\nwith no_bundle, .*: define$/);
   assert.equal(project.select("staging").worker().name, name);
@@ -304,10 +308,16 @@ test("the build output of a cloudflare.config.ts gives the same project as a Wra
   assert.throws(() => project.select("staging").generate(), /built for production, but staging is selected/);
 });
 
-test("a deploy without a build keeps the build of another environment", () => {
-  const project = new Project({ env: { staging: withClass("Room") } });
+test("environments with the same bindings share a build, unless a command made it", () => {
+  const env = { staging: { ...withClass("Room"), vars: { TITLE: "Test", SIZES: [2] } } };
+  const project = new Project({ env });
+  const inputs = () => Object.entries(project.generate().files).filter(([name]) => /\.js(on)?$/.test(name));
+  const topLevel = inputs();
   project.translate();
-  assert.match(project.select("staging").translate("--no-build").stderr, /last build was for the top-level environment, but staging is selected/);
+  assert.equal(project.select("staging").translate("--no-build").status, 0);
+  assert.deepEqual(inputs(), topLevel);
+  project.write({ env, build: { command: "true" } });
+  assert.match(project.select("").translate("--no-build").stderr, /last build was for staging, but the top-level environment is selected/);
 });
 
 test("a Vite project must be built", () => {

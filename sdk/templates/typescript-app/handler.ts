@@ -22,8 +22,8 @@ app.get("/api/rooms/:room", async (c) => {
   const { user, id } = c.var.session;
   const room = c.req.param("room");
   if (!ROOM_NAME.test(room)) return c.text("A room's name must have 1 to 32 lowercase letters, digits or hyphens.", 400);
-  await account(c, user).enterRoom(id, room);
-  return forward(c.req.raw, c.env.ROOMS, room, { subject: user, params: { session: id } });
+  await account(user).enterRoom(id, room);
+  return forward(c.req.raw, "room", room, { subject: user, params: { session: id } });
 });
 
 app.onError((error, c) => {

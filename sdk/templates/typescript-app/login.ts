@@ -10,14 +10,14 @@ export const login = new Hono<App>();
 
 login.post("/register", async (c) => {
   const { user, password } = await readCredentials(c);
-  await account(c, user).register(await hashPassword(password));
+  await account(user).register(await hashPassword(password));
   await startSession(c, user);
   return c.json({ user }, 201);
 });
 
 login.post("/login", async (c) => {
   const { user, password } = await readCredentials(c);
-  const stored = await account(c, user).attemptLogin();
+  const stored = await account(user).attemptLogin();
   if (!stored || !(await verifyPassword(password, stored))) return c.text("Wrong name or password.", 401);
   await startSession(c, user);
   return c.json({ user });

@@ -18,21 +18,19 @@ interface Session {
 }
 
 export interface App {
-  /** The workloads' names, from `[deploy.config]` in shardloom.toml. */
-  Bindings: { ACCOUNTS: string; ROOMS: string };
   Variables: { session: Session };
 }
 
-export function account(c: Context<App>, user: string): GatewayObject<Account> {
-  return object<Account>(c.env.ACCOUNTS, user);
+export function account(user: string): GatewayObject<Account> {
+  return object<Account>("account", user);
 }
 
 export async function startSession(c: Context<App>, user: string): Promise<void> {
   // Once its cookie is replaced, this browser could not log out of an earlier session.
   const earlier = await readCookie(c);
-  if (earlier) await account(c, earlier.user).endSession(earlier.id);
+  if (earlier) await account(earlier.user).endSession(earlier.id);
   const token = randomHex(32);
-  await account(c, user).startSession(await sessionId(token), SESSION_SECONDS);
+  await account(user).startSession(await sessionId(token), SESSION_SECONDS);
   // The page's origin shows HTTPS even if a proxy has terminated it.
   const secure = (c.req.header("origin") ?? c.req.url).startsWith("https:");
   setCookie(c, COOKIE, `${user}.${token}`, { httpOnly: true, sameSite: "Lax", secure, maxAge: SESSION_SECONDS });
@@ -40,13 +38,13 @@ export async function startSession(c: Context<App>, user: string): Promise<void>
 
 export async function endSession(c: Context<App>): Promise<void> {
   const session = await readCookie(c);
-  if (session) await account(c, session.user).endSession(session.id);
+  if (session) await account(session.user).endSession(session.id);
   deleteCookie(c, COOKIE);
 }
 
 export const requireSession: MiddlewareHandler<App> = async (c, next) => {
   const session = await readCookie(c);
-  if (!session || !(await account(c, session.user).hasSession(session.id))) return c.text("Log in first.", 401);
+  if (!session || !(await account(session.user).hasSession(session.id))) return c.text("Log in first.", 401);
   c.set("session", session);
   c.header("cache-control", "no-store");
   await next();

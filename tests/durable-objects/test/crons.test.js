@@ -81,7 +81,7 @@ describe("cron triggers", () => {
     await cluster.command("build", plain, "--env", "staging");
     await cluster.command("deploy", plain, "--env", "staging", "--no-build");
     writeFileSync(join(plain, "secret"), "hidden");
-    await cluster.command("secrets", "set", "plain-staging", "KEY", "--file", join(plain, "secret"));
+    await cluster.command("secrets", "set", "plain@staging", "KEY", "--file", join(plain, "secret"));
 
     const owner = await until("an owner other than the first node", schedulerOwner);
     minute = Math.ceil((Date.now() + KILL_LEAD_MS) / MINUTE_MS) * MINUTE_MS;
@@ -115,7 +115,7 @@ describe("cron triggers", () => {
   });
 
   it("runs a WorkerEntrypoint without objects, with its environment and secrets", async () => {
-    await until("the run", async () => (await logsOf("plain-staging")).includes(`ran at ${minute} in staging with true`));
+    await until("the run", async () => (await cluster.command("logs", "plain-objects@staging")).includes(`ran at ${minute} in staging with true`));
   });
 
   it("starts no run of an undeployed Worker", async () => {

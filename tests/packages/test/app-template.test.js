@@ -247,6 +247,10 @@ describe("the app template", { skip, timeout: 900_000 }, () => {
     await sees(page, "jo in ida");
   });
 
+  it("builds the same release in another directory", async () => {
+    assert.match(await node.deployTemplate("site", "ts", "app"), /site release 1 is already deployed/);
+  });
+
   it("keeps sockets and messages when the room's owner is killed", async () => {
     const users = Object.entries({ ada, bob });
     const sockets = users.map(([, page]) => page.sockets.at(-1));

@@ -34,7 +34,9 @@ pub(super) const TESTS: &[&str] = &[
     "gateways::access::only_granted_calls_reach_objects",
     "gateways::access::clients_and_outside_hosts_cannot_act_as_the_gateway",
     "gateways::access::sockets_last_as_long_as_the_grant",
-    "gateways::deploys::interrupted_deploy_keeps_serving_and_can_be_repeated",
+    "gateways::applications::environment_runs_the_same_components",
+    "gateways::applications::commands_act_on_whole_releases",
+    "gateways::deploys::failed_deploy_changes_nothing",
     "gateways::failures::inner_call_commits_once_when_the_owner_dies",
     "gateways::files::files_come_first_and_the_fallback_last",
     // A rolling upgrade fails no call and loses no state.

@@ -27,6 +27,7 @@ pub enum Command {
     #[command(alias = "world")]
     TestHost(develop::test_host::TestHostCommand),
     Deploy(Box<deployment::deploy::Deploy>),
+    Releases(deployment::releases::Releases),
     Promote(deployment::promote::Promote),
     Rollback(deployment::rollback::Rollback),
     Undeploy(deployment::undeploy::Undeploy),
@@ -86,6 +87,7 @@ impl Command {
             Command::Sdk(sdk) => sdk.run(global),
             Command::TestHost(host) => host.run(),
             Command::Deploy(deploy) => deploy.run(global),
+            Command::Releases(releases) => releases.run(global),
             Command::Promote(promote) => promote.run(global),
             Command::Rollback(rollback) => rollback.run(global),
             Command::Undeploy(undeploy) => undeploy.run(global),

@@ -69,7 +69,7 @@ pub(super) struct Dev {
     /// directory.
     #[arg(long, value_name = "DIR", num_args = 0..=1, default_missing_value = ".")]
     watch: Option<PathBuf>,
-    /// Environment of a Wrangler project. Defaults to `CLOUDFLARE_ENV`.
+    /// Environment to deploy the project to. For a Wrangler project, defaults to `CLOUDFLARE_ENV`.
     #[arg(long, value_name = "NAME", requires = "watch")]
     env: Option<String>,
 }

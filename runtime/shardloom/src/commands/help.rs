@@ -5,7 +5,7 @@ use clap::Command;
 /// Headings and their commands, in display order. Every visible command belongs to exactly one group.
 const GROUPS: [(&str, &[&str]); 9] = [
     ("Develop", &["new", "build", "dev", "sdk", "inspect", "test-host"]),
-    ("Deploy workloads", &["deploy", "promote", "rollback", "undeploy", "workloads", "secrets"]),
+    ("Deploy workloads", &["deploy", "releases", "promote", "rollback", "undeploy", "workloads", "secrets"]),
     ("Call workloads", &["call", "send", "query", "workflow", "bench"]),
     (
         "Manage objects",

@@ -11,7 +11,6 @@ import { readTextFile } from "../text-files.js";
 
 /**
  * @typedef {object} BuildSettings The fields of the manifest that only the build reads.
- * @property {string | undefined} environment
  * @property {boolean} isPrebuilt Whether `main` already contains its packages.
  * @property {string | undefined} jsxFactory
  * @property {string | undefined} jsxFragment

@@ -1,12 +1,12 @@
 // Divides the table `[deploy]` of `shardloom.toml` between the gateway and the objects. The CLI validates the values.
 
 import { jsonType } from "../../src/cloudflare/variable.js";
-
-/** @import { Table } from "./config-file.js" */
+import { Table } from "./config-file.js";
 
 const GATEWAY_FIELDS = ["callers", "hosts", "origins", "reuse", "stream"];
 const OBJECT_FIELDS = ["history", "key_limits"];
-const SHARED_FIELDS = ["allow_missing_imports", "config", "grants", "limits", "timeout"];
+const SHARED_FIELDS = ["allow_missing_imports", "config", "grants", "limits", "links", "timeout"];
+const ENVIRONMENT_FIELDS = ["callers", "config", "grants", "history", "hosts", "key_limits", "limits", "links", "origins", "timeout"];
 /** The other limits concern state, which a gateway lacks. */
 const GATEWAY_LIMITS = ["deadline_ms", "log_bytes_per_s", "memory_bytes", "reply_bytes", "table_elements"];
 
@@ -20,14 +20,41 @@ const CHANGES = 10_000;
 const pick = (values, keys) => Object.fromEntries(Object.entries(values).filter(([key]) => keys.includes(key)));
 
 /**
+ * Returns `[deploy]` with the overrides in `[env.NAME]`, by the rules of any other project.
+ *
+ * @param {Table} overrides The contents of `shardloom.toml`.
+ * @param {string} name
+ * @param {string | undefined} environment
+ */
+export function deployTableOf(overrides, name, environment) {
+  const deploy = overrides.table("deploy").only([...GATEWAY_FIELDS, ...OBJECT_FIELDS, ...SHARED_FIELDS]);
+  if (!environment) return new Table({ hosts: [`${name}.localhost`], ...deploy.values }, deploy.file, "deploy");
+  const own = overrides.table("env").table(environment).only(ENVIRONMENT_FIELDS);
+  const hosts = [`${name}-${environment.toLowerCase().replace(/[^a-z0-9]/g, "-")}.localhost`];
+  const merged = ["config", "limits", "links"].map((field) => [field, { ...deploy.table(field).values, ...own.table(field).values }]);
+  return new Table({ ...deploy.values, hosts, ...own.values, ...Object.fromEntries(merged) }, deploy.file, "deploy");
+}
+
+/**
+ * Returns the generated project's `[env]`. It repeats the options that the CLI accepts only from an environment.
+ *
+ * @param {Table} overrides
+ * @param {Table} deploy The result of `deployTableOf`.
+ * @param {string | undefined} environment
+ */
+export function environmentTablesOf(overrides, deploy, environment) {
+  if (!environment) return {};
+  return { env: { [environment]: { hosts: deploy.values.hosts, links: overrides.table("env").table(environment).stringMap("links") } } };
+}
+
+/**
  * @param {Table} config The Wrangler file.
  * @param {Table} deploy
- * @param {string} name
  * @param {string[]} classes Includes the deleted ones. The CLI compares them with those of the deployed version.
  * @param {string[] | undefined} crons The node starts the scheduler of a version that lists any.
  */
-export function deployOptionsOf(config, deploy, name, classes, crons) {
-  const { values } = deploy.only([...GATEWAY_FIELDS, ...OBJECT_FIELDS, ...SHARED_FIELDS]);
+export function deployOptionsOf(config, deploy, classes, crons) {
+  const { values } = deploy;
   const vars = Object.entries(config.table("vars").values);
   const settings = Object.fromEntries(vars.map(([key, value]) => [key, typeof value === "string" ? value : JSON.stringify(value)]));
   const cpuMs = config.table("limits").only(["cpu_ms"]).values.cpu_ms ?? CPU_MS;
@@ -39,7 +66,6 @@ export function deployOptionsOf(config, deploy, name, classes, crons) {
     varTypes: Object.fromEntries(jsonVars.map(([key, value]) => [key, jsonType(JSON.parse(JSON.stringify(value)))])),
     gateway: {
       key_from: "none",
-      hosts: [`${name}.localhost`],
       reuse: !values.stream,
       ...pick(values, GATEWAY_FIELDS),
       ...shared,

@@ -25,7 +25,7 @@ export function environmentOf(file, name, notes) {
   const label = `${file.file} (environment ${name})`;
   const workerName = file.optionalString("name")?.concat(`-${name}`);
   if (environments.keys.length === 0) {
-    notes.push(`${file.file} has no environments, so ${name} changes only the Worker's name`);
+    notes.push(`${file.file} has no environments, so ${name} has the top-level settings`);
     return new Table({ ...topLevel.values, name: workerName }, label);
   }
   if (!environments.keys.includes(name)) throw environments.error(name, `is missing: pass --env with one of ${environments.keys.join(", ")}`);

@@ -20,7 +20,7 @@ export function writeProject(output, { files, components, assetsToCopy }) {
     writeFileSync(path, text);
   }
 
-  // The CLI records only the last build in a directory. It would take the component of another environment
+  // The CLI records only the last build in a directory. It would take the component of another name
   // for one that the user has supplied, and deploy it without rebuilding it.
   for (const component of components.map((name) => join(output, name))) {
     const paths = readdirSync(dirname(component)).map((name) => join(dirname(component), name));

@@ -2,7 +2,7 @@
 
 /// <reference types="node" />
 
-import { existsSync, statSync } from "node:fs";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { join, relative, resolve, sep } from "node:path";
 
 import { stringify } from "smol-toml";
@@ -13,7 +13,7 @@ import { MANIFEST_FILE, readManifest } from "./bundling.js";
 import { classesOf } from "./classes.js";
 import { compatibilityOf, enabledFlagsOf } from "./compatibility.js";
 import { readConfigFile } from "./config-file.js";
-import { deployOptionsOf } from "./deploy-options.js";
+import { deployOptionsOf, deployTableOf, environmentTablesOf } from "./deploy-options.js";
 import { localSecretsOf } from "./dotenv.js";
 import { effectiveConfig } from "./effective-config.js";
 import { checkFields } from "./fields.js";
@@ -24,6 +24,14 @@ import { cronsOf } from "./triggers.js";
 const WARNING = "Generated from the Wrangler file. The next build overwrites any changes.";
 /** The bundler needs no rule to follow an import of code, and it explains why it rejects WebAssembly. */
 const CODE_RULES = ["ESModule", "CommonJS", "CompiledWasm"];
+/** Holds the environment of the last translation. It is hidden, because it is not an input of the components. */
+const ENVIRONMENT_FILE = ".environment";
+
+/** @param {string} output */
+function readLastEnvironment(output) {
+  const path = join(output, ENVIRONMENT_FILE);
+  return (existsSync(path) && readFileSync(path, "utf8")) || undefined;
+}
 
 /** @type {(from: string, to: string) => string} */
 const relativePath = (from, to) => `./${relative(from, to).replaceAll(sep, "/")}`.replace(/^\.\/(?=\.\.)/, "");
@@ -37,9 +45,10 @@ const handlerFile = (lines) => [`// ${WARNING}`, 'import "shardloom-cloudflare/g
 /** @type {(config: Table, overrides: Table, environment: string | undefined) => string} */
 function nameOf(config, overrides, environment) {
   const table = overrides.keys.includes("name") ? overrides : config;
-  // Without a suffix, all environments would replace each other, and share their objects.
-  const suffix = table === overrides && environment ? `-${environment.toLowerCase().replace(/[^a-z0-9]/g, "-")}` : "";
-  const name = table.string("name") + suffix;
+  const written = table.string("name");
+  // Wrangler appends the environment to a Worker's name. Here it is not part of the name that the code uses.
+  const suffix = `-${environment}`;
+  const name = environment && table === config && written.endsWith(suffix) ? written.slice(0, -suffix.length) : written;
   // A project's name has at most 64 characters, including the suffix `-objects`.
   if (/^[a-z][a-z0-9-]{0,55}$/.test(name)) return name;
   throw table.error("name", `must start with a letter, and have up to 56 lowercase letters, digits and hyphens, unlike ${name}: set another \`name\` in shardloom.toml`);
@@ -104,31 +113,36 @@ function bundlingOf(config, notes) {
  * @param {boolean} [options.isDev] Whether to return the local secrets.
  */
 export function generateProject(root, output, { flagConfig = {}, variables = {}, skipsBuild = false, isDev = false } = {}) {
-  const previous = readManifest(output);
+  const lastBuild = readManifest(output);
   if (root === output) throw new Error("the generated project would overwrite your files: run `shardloom build` instead");
-  const overrides = readConfigFile(join(root, "shardloom.toml")).only(["name", "deploy", "gateway"]);
+  const overrides = readConfigFile(join(root, "shardloom.toml")).only(["name", "deploy", "gateway", "env"]);
   /** @type {string[]} */
   const notes = [];
   const hasOwnAssets = overrides.table("gateway").keys.includes("assets");
   const { config, directory: base, environment, hasCustomBuild } = effectiveConfig(root, { variables, skipsBuild, hasOwnAssets, notes });
-  if (skipsBuild && previous && previous.environment !== environment) {
-    const [built, selected] = [previous.environment, environment].map((name) => name ?? "the top-level environment");
-    throw new Error(`the last build was for ${built}, but ${selected} is selected: pass the same --env, or omit --no-build`);
-  }
   const name = nameOf(config, overrides, environment);
   const workload = `${name}-objects`;
+  const lastEnvironment = readLastEnvironment(output);
+  // The output of a custom build can depend on the environment. The CLI detects every other difference.
+  if (skipsBuild && lastBuild && lastEnvironment !== environment && (hasCustomBuild || lastBuild.workload !== workload)) {
+    const [built, selected] = [lastEnvironment, environment].map((name) => name ?? "the top-level environment");
+    throw new Error(`the last build was for ${built}, but ${selected} is selected: pass the same --env, or omit --no-build`);
+  }
+  const previous = lastEnvironment === environment ? lastBuild : undefined;
+  /** @param {string} workloadName */
+  const fullName = (workloadName) => (environment ? `${workloadName}@${environment}` : workloadName);
   const secretFiles = [".dev.vars", ".env"].flatMap((file) => (environment ? [file, `${file}.${environment}`] : file)).filter((file) => !isDev && existsSync(join(root, file)));
-  for (const file of secretFiles) notes.push(`secrets in ${file} are not deployed: set them on ${name} with \`shardloom secrets\``);
-  const isRenamed = previous && previous.environment === environment && previous.workload !== workload;
-  if (isRenamed) notes.push(`the name has changed, so ${workload} does not have the objects of ${previous.workload}`);
+  for (const file of secretFiles) notes.push(`secrets in ${file} are not deployed: set them on ${fullName(name)} with \`shardloom secrets\``);
+  if (previous && previous.workload !== workload) notes.push(`the name has changed, so ${fullName(workload)} does not have the objects of ${fullName(previous.workload)}`);
 
-  const allowsMissing = overrides.table("deploy").values.allow_missing_imports === true;
+  const deploy = deployTableOf(overrides, name, environment);
+  const allowsMissing = deploy.values.allow_missing_imports === true;
   const missingBindings = checkFields(config, { allowsMissing, notes });
   const main = mainOf(config, base);
-  const { classes, deleted, namespaces } = classesOf(config, { workload, previousClasses: previous?.workload === workload ? previous.classes : [], notes });
+  const { classes, deleted, namespaces } = classesOf(config, { workload: fullName(workload), previousClasses: previous?.workload === workload ? previous.classes : [], notes });
   const assets = assetsOf(config, overrides.table("gateway"), { root, base });
   const crons = cronsOf(config);
-  const options = deployOptionsOf(config, overrides.table("deploy"), name, [...classes, ...deleted], crons);
+  const options = deployOptionsOf(config, deploy, [...classes, ...deleted], crons);
   const settings = { ...options.gateway.config, ...flagConfig };
   for (const [key, type] of Object.entries(options.varTypes)) parseVariable(key, type, settings[key] ?? "");
   const names = [settings, namespaces, missingBindings].flatMap(Object.keys).concat(assets?.binding ?? []);
@@ -136,7 +150,6 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
   if (repeated !== undefined) throw new Error(`${repeated} is the name of several variables or bindings: check the Wrangler file, shardloom.toml and --config`);
   /** @type {Omit<import("./bundling.js").Manifest, "directory">} */
   const manifest = {
-    environment,
     workload,
     classes,
     namespaces,
@@ -157,11 +170,12 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
   const served = assetsToCopy ? ASSETS_COPY : assets && relativePath(output, assets.directory);
   const gateway = { assets: served, fallback: assets?.fallback, routing: assets?.routing, workloads: classes.length > 0 || crons ? ["objects"] : [] };
   // Both workloads bundle `fetch` even if only one uses it, because a node rejects an HTTP grant without that import.
-  const fetchLines = overrides.table("deploy").strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : [];
+  const fetchLines = deploy.strings("grants").length > 0 ? ["globalThis.fetch ??= fetch;"] : [];
   const objectsHandler = `serveObjects({ ${classes.join(", ")} })`;
   const files = {
+    [ENVIRONMENT_FILE]: environment ?? "",
     [MANIFEST_FILE]: manifestFile(output),
-    "shardloom.toml": projectFile({ name, deploy: options.gateway, gateway }),
+    "shardloom.toml": projectFile({ name, deploy: options.gateway, gateway, ...environmentTablesOf(overrides, deploy, environment) }),
     "handler.js": handlerFile([
       'import { serveWorker } from "shardloom-cloudflare/worker/index.js";',
       ...(assets?.binding === undefined ? [] : ['import "shardloom-cloudflare/worker/files.js";']),
@@ -180,5 +194,5 @@ export function generateProject(root, output, { flagConfig = {}, variables = {},
     ]),
   };
   const secrets = isDev ? localSecretsOf(root, environment) : {};
-  return { files, components: [`${name}.wasm`, `objects/${workload}.wasm`], assetsToCopy, secrets, hasCustomBuild, notes };
+  return { files, components: [`${name}.wasm`, `objects/${workload}.wasm`], assetsToCopy, environment, secrets, hasCustomBuild, notes };
 }

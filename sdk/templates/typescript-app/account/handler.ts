@@ -1,6 +1,6 @@
 // A user's password hash and sessions. Each key is a user name. Browsers cannot call these methods; the gateway does.
 
-import { call, config, Conflict, Durable, Failed, query } from "@shardloom/guest";
+import { call, Conflict, Durable, Failed, query } from "@shardloom/guest";
 
 import type { PasswordHash } from "../password.ts";
 import type Room from "../room/handler.ts";
@@ -49,7 +49,7 @@ export default class Account extends Durable {
   @call endSession(id: string): void {
     const rooms = this.state.get<string[]>(`session/${id}`);
     if (!rooms) return;
-    for (const room of rooms) this.send<Room>(config("ROOMS")!, room).closeSession(id);
+    for (const room of rooms) this.send<Room>("room", room).closeSession(id);
     this.state.delete(`session/${id}`);
     this.timers.cancel(id);
   }

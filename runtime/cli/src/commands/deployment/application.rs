@@ -1,28 +1,27 @@
-//! Deploys several workloads in order: the projects that a gateway lists, and then the gateway.
-//!
-//! The deploys are not atomic. Each workload keeps its previous version until its own deploy, and a deploy
-//! that changes nothing creates no version, so repeating the command finishes the job.
+//! The built workloads of one deploy: the projects that a gateway lists, and then the gateway.
 
 use std::path::{Path, PathBuf};
 
-use anyhow::anyhow;
+use anyhow::{Context, anyhow};
 use shardloom_api::components::UploadQuery;
 use shardloom_api::manifest::{InheritedField, Manifest};
-use shardloom_api::workloads::{CHECK, DEPLOY, Deploy as Deployed, DeployQuery};
+use shardloom_api::workloads::CHECK;
+use shardloom_host::{imports_messages, imports_queries, inspect};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::grant::Grant;
 use shardloom_protocol::workload::WorkloadSpec;
 use ureq::http::Uri;
 
-use crate::client::{ApiResponse, Client, LONG_TIMEOUT, SHORT_TIMEOUT};
-use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component};
+use crate::client::{Client, SHORT_TIMEOUT};
+use crate::commands::develop::build::{BuildPolicy, resolve_component};
 use crate::deploy_options::DeployOptions;
-use crate::progress;
 use crate::project::{Project, ProjectKind, is_built_in};
 use crate::upload::upload;
 
 /// A workload whose components are built.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct BuiltWorkload {
+    /// The full name, which includes the environment.
     pub(super) name: String,
     pub(super) component: PathBuf,
     pub(super) options: DeployOptions,
@@ -31,30 +30,34 @@ pub(super) struct BuiltWorkload {
 }
 
 impl BuiltWorkload {
-    pub(super) fn new(
-        name: String,
-        component: PathBuf,
-        options: DeployOptions,
-        shard_function: Option<PathBuf>,
-        policy: BuildPolicy,
-    ) -> anyhow::Result<BuiltWorkload> {
-        let shard_function = match shard_function {
-            Some(path) if !is_built_in(&path) => {
-                Some(resolve_component(&path, ProjectKind::ShardFunction, policy)?)
-            }
-            other => other,
-        };
-        Ok(BuiltWorkload { name, component, options, shard_function })
+    pub(super) fn new(name: String, component: PathBuf, options: DeployOptions) -> BuiltWorkload {
+        BuiltWorkload { name, component, options, shard_function: None }
     }
 
+    /// Completes a result of [`Project::with_listed`] whose component is built.
     pub(super) fn from_project(
         directory: &Path,
-        project: Project,
+        mut project: Project,
+        component: PathBuf,
         policy: BuildPolicy,
     ) -> anyhow::Result<BuiltWorkload> {
-        let component = project_component(directory, &project, policy)?;
+        remove_unusable_grants(&mut project, &component).with_context(|| component.display().to_string())?;
         let shard_function = project.shard_function_path(directory);
-        BuiltWorkload::new(project.name, component, project.deploy, shard_function, policy)
+        let mut workload = BuiltWorkload::new(project.workload_name(), component, project.deploy);
+        if let Some(path) = shard_function {
+            workload.set_shard_function(&path, policy)?;
+        }
+        Ok(workload)
+    }
+
+    /// Sets the shard function, and builds it if it is a project.
+    pub(super) fn set_shard_function(&mut self, path: &Path, policy: BuildPolicy) -> anyhow::Result<()> {
+        self.shard_function = Some(if is_built_in(path) {
+            path.to_owned()
+        } else {
+            resolve_component(path, ProjectKind::ShardFunction, policy)?
+        });
+        Ok(())
     }
 
     /// Validates the options, and returns them with placeholders for the digests.
@@ -77,13 +80,8 @@ impl BuiltWorkload {
         Ok(response.map(|response| response.value.consequences).unwrap_or_default())
     }
 
-    /// Uploads and deploys the workload. `base` has the manifest's fields that the options do not cover.
-    pub(super) fn deploy(
-        &self,
-        client: &Client,
-        base: Manifest,
-        force: bool,
-    ) -> anyhow::Result<ApiResponse<Deployed>> {
+    /// Uploads the components, and returns the manifest. `base` has the fields that the options do not cover.
+    pub(super) fn upload(&self, client: &Client, base: Manifest) -> anyhow::Result<Manifest> {
         let mut manifest = Manifest { spec: self.spec()?, ..base };
         let query = UploadQuery { allow_missing_imports: self.options.allow_missing_imports };
         manifest.spec.component = upload(client, &self.component, &query)?;
@@ -91,10 +89,7 @@ impl BuiltWorkload {
         manifest.spec.shard_function = function.transpose()?;
         manifest.stated_defaults.extend(self.options.stated_fields());
         manifest.stated_defaults.extend(self.shard_function.as_ref().map(|_| InheritedField::ShardFunction));
-        let wait = progress::spinner(format!("compiling and validating {} on every node", self.name));
-        let result = client.request(&DEPLOY, &self.name, &DeployQuery { force }, &manifest, LONG_TIMEOUT);
-        wait.finish_and_clear();
-        Ok(result?)
+        Ok(manifest)
     }
 
     /// Returns a gateway's URLs, with the scheme and port under which this client reaches the cluster.
@@ -118,21 +113,17 @@ impl BuiltWorkload {
     }
 }
 
-/// Describes the state after the deploy of the first workload in `remaining` has failed.
-pub(super) fn describe_interruption(done: &[ApiResponse<Deployed>], remaining: &[BuiltWorkload]) -> String {
-    let mut lines = vec!["the application is not fully deployed:".to_owned()];
-    for ApiResponse { value: Deployed { name, version, unchanged, .. }, .. } in done {
-        lines.push(match (unchanged, version) {
-            (true, _) => format!("  {name}: unchanged"),
-            (false, 1) => format!("  {name}: deployed; to undo that, run `shardloom undeploy {name}`"),
-            (false, _) => {
-                format!("  {name}: now version {version}; to undo that, run `shardloom rollback {name}`")
-            }
-        });
+/// Removes a class's default grants for interfaces that it does not import, because a node rejects those.
+fn remove_unusable_grants(project: &mut Project, component: &Path) -> anyhow::Result<()> {
+    if project.sibling_grants.is_empty() {
+        return Ok(());
     }
-    for (index, workload) in remaining.iter().enumerate() {
-        lines.push(format!("  {}: {}", workload.name, if index == 0 { "failed" } else { "not attempted" }));
-    }
-    lines.push("Fix the error below, and repeat the command to finish.".to_owned());
-    lines.join("\n")
+    let imports = inspect(&std::fs::read(component)?)?.imports;
+    let imports = Vec::from_iter(imports.into_iter().map(|(name, _)| name));
+    project.deploy.grants.retain(|grant| match grant {
+        _ if !project.sibling_grants.contains(grant) => true,
+        Grant::Call { .. } => imports_messages(&imports),
+        _ => imports_queries(&imports),
+    });
+    Ok(())
 }

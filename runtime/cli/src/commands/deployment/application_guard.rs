@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use anyhow::bail;
+use shardloom_protocol::environment::{Names, qualify, split};
 use shardloom_protocol::workload::WorkloadSpec;
 
 use super::application::BuiltWorkload;
@@ -11,7 +12,7 @@ use crate::client::Client;
 use crate::prompt::require_consent;
 
 pub(super) const COPY_ADVICE: &str =
-    "For a separate copy, change the names in `name`, `hosts`, `config` and `grants` of each project.";
+    "For a separate copy, add [env.NAME] to the application's shardloom.toml, and deploy with --env NAME.";
 
 /// Compares the workloads of a deploy with the deployed ones.
 struct ApplicationGuard {
@@ -72,7 +73,7 @@ impl ApplicationGuard {
 
     /// Detects a component that is deployed under the name of another part of its application.
     fn check_component_name(&mut self, BuiltWorkload { name, component, .. }: &BuiltWorkload) {
-        let origin = component.file_stem().unwrap_or_default().to_string_lossy();
+        let origin = qualify(&component.file_stem().unwrap_or_default().to_string_lossy(), split(name).1);
         if origin != *name && self.deployed.values().any(|spec| invokes(spec, name) && invokes(spec, &origin))
         {
             self.risks
@@ -101,9 +102,9 @@ impl ApplicationGuard {
     /// Detects a new grant or configuration value that names a workload of another application.
     fn check_references(&mut self, name: &str, spec: &WorkloadSpec, gateway_spec: &WorkloadSpec) {
         for target in self.deployed.keys().filter(|target| !invokes(gateway_spec, target)) {
-            let is_known = self.deployed.get(name).is_some_and(|old| mentions(old, target));
+            let is_known = self.deployed.get(name).is_some_and(|old| mentions(name, old, target));
             if !is_known
-                && mentions(spec, target)
+                && mentions(name, spec, target)
                 && let Some(other) = self.gateway_of(target)
             {
                 self.risks
@@ -121,7 +122,10 @@ fn invokes(gateway: &WorkloadSpec, target: &str) -> bool {
     gateway.invoked_workloads().any(|name| name == target)
 }
 
-fn mentions(spec: &WorkloadSpec, target: &str) -> bool {
-    spec.config.values().any(|value| value == target)
+/// Returns whether a grant of the workload `name`, or a configuration value that it may use as a name, leads
+/// to `target`.
+fn mentions(name: &str, spec: &WorkloadSpec, target: &str) -> bool {
+    let names = Names::new(name, &spec.links);
+    spec.config.values().any(|value| names.resolve(value).is_ok_and(|resolved| resolved == target))
         || spec.grants.iter().any(|grant| grant.allows_messages(target) || grant.allows_queries(target))
 }

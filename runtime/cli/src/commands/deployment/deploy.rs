@@ -1,4 +1,4 @@
-//! `shardloom deploy`: uploads components by digest, then switches the workload on all nodes.
+//! `shardloom deploy`: uploads components by digest, then switches all nodes to them.
 
 use std::path::{Path, PathBuf};
 
@@ -6,26 +6,26 @@ use anyhow::{Context, ensure};
 use clap::{Args, ValueEnum};
 use shardloom_api::components::UploadQuery;
 use shardloom_api::manifest::{InheritedField, Manifest};
-use shardloom_api::workloads::Deploy as Deployed;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::canary::CanaryShare;
 
-use super::application::{BuiltWorkload, describe_interruption};
+use super::application::BuiltWorkload;
 use super::application_guard::{COPY_ADVICE, guard_application};
-use super::{differences, label_notice};
+use super::consent::with_consent;
+use super::label_notice;
+use super::submission::Submission;
 use crate::client::Client;
-use crate::commands::develop::build::wrangler::Purpose;
+use crate::commands::develop::build::wrangler::{PreparedProject, Purpose};
 use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component, wrangler};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
-use crate::output;
-use crate::project::{Project, ProjectKind};
+use crate::project::{Project, ProjectKind, has_manifest};
 use crate::prompt::PromptMode;
 use crate::upload::upload;
 
 const NOT_DEPLOYED: &str = "nothing was deployed";
 
-/// Deploy a component as a workload.
+/// Deploy a workload or an application.
 ///
 /// All nodes switch to the new version together. When you deploy a project, flags override the values in its
 /// `shardloom.toml`. Lists and tables in that file are extended instead of replaced.
@@ -35,11 +35,13 @@ const NOT_DEPLOYED: &str = "nothing was deployed";
 /// its default. Differences from the previous version are printed to standard error, or included in the
 /// `--json` output.
 ///
-/// If the project is a gateway, the projects in its `workloads` are deployed first, one at a time. Flags
-/// apply only to the gateway, except `--clear`.
+/// A gateway and the directories in its `workloads` are an application. They are deployed as one release:
+/// either all of them change, or none. `--canary` and `--clear` apply to all of them, and `--config` also to
+/// the classes that have no `shardloom.toml`. Other flags apply only to the gateway.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom deploy greeter
+  shardloom deploy tracker --env staging
   shardloom deploy target/guests/word-count.wasm --name word-count
   shardloom deploy target/guests/word-count.wasm --name word-count --canary 5%
   shardloom deploy shop.wasm --name shop --shard-function by-tenant.wasm --config currency=EUR
@@ -55,7 +57,10 @@ pub struct Deploy {
     /// Deploy the existing components of projects without rebuilding them.
     #[arg(long)]
     no_build: bool,
-    /// Environment of a Wrangler project. Defaults to `CLOUDFLARE_ENV`.
+    /// Environment to deploy to, as defined by `[env.NAME]`.
+    ///
+    /// It has its own workloads, state and secrets, under names such as `tracker@staging`. For a Wrangler
+    /// project, defaults to `CLOUDFLARE_ENV`.
     #[arg(long, value_name = "NAME")]
     env: Option<String>,
     /// Workload name. Defaults to the name of the project or file.
@@ -129,12 +134,15 @@ impl Deploy {
             ..Manifest::default()
         };
         for workload in &workloads {
-            let spec = workload.spec()?;
-            if spec.is_gateway() {
+            if workload.spec()?.is_gateway() {
+                let name = &workload.name;
                 ensure!(
-                    base.canary.is_none() && base.require_labels.is_empty(),
-                    "{} is a gateway, and runs on every node: omit --canary and --require-label",
-                    workload.name
+                    base.require_labels.is_empty(),
+                    "{name} is a gateway, and runs on every node: omit --require-label"
+                );
+                ensure!(
+                    base.canary.is_none() || workloads.len() > 1,
+                    "{name} is a gateway without listed workloads, and runs on every node: omit --canary"
                 );
             }
         }
@@ -142,35 +150,16 @@ impl Deploy {
         for workload in &workloads {
             label_notice::announce(&client, &workload.name, &base.require_labels, mode)?;
         }
-        let mut done = Vec::new();
-        for workload in &workloads {
-            let response = workload.deploy(&client, base.clone(), force).inspect_err(|_| {
-                if workloads.len() > 1 {
-                    output::print_stderr(describe_interruption(&done, &workloads[done.len()..]));
-                }
-            })?;
-            // The JSON output includes the differences.
-            if !global.output().is_json() {
-                global.output().print(&response.json, || {
-                    format_result(&response.value) + &workload.format_urls(&client)
-                })?;
-                differences::print(&response.value);
-            }
-            done.push(response);
+        let submission = Submission::upload(&client, &workloads, base, &self.file)?;
+        let report = with_consent(self.yes, |accepted| submission.send(&client, force || accepted))?;
+        if global.output().is_json() {
+            return global.output().print(&report.json, String::new);
         }
-        if let (true, Some(mut last), Some(workload)) =
-            (global.output().is_json(), done.pop(), workloads.last())
-        {
-            if workload.spec()?.is_gateway() {
-                last.json["urls"] = workload.urls(&client).into();
-                last.json["workloads"] = done.into_iter().map(|response| response.json).collect();
-            }
-            global.output().print(&last.json, String::new)?;
-        }
+        report.print(|_| true);
         Ok(())
     }
 
-    /// Builds everything that the command deploys, and returns the workloads in order.
+    /// Builds everything that the command deploys, and returns the workloads with the gateway last.
     fn build(&self) -> anyhow::Result<Vec<BuiltWorkload>> {
         let limit = |(key, value): &(String, String)| {
             let number: u64 = value.parse().with_context(|| format!("--limit {key}={value}"))?;
@@ -183,62 +172,61 @@ impl Deploy {
             ..self.options.clone()
         };
         let policy = if self.no_build { BuildPolicy::Never } else { BuildPolicy::IfNeeded };
-        let mut shard_function = self.shard_function.clone();
-        let mut workloads = Vec::new();
-        let (name, component, options) = if self.file.is_dir() {
-            let purpose = if self.no_build { Purpose::DeployBuilt } else { Purpose::Build };
-            let prepared = wrangler::prepare(&self.file, self.env.as_deref(), &flags, purpose);
-            let root = prepared.context(NOT_DEPLOYED)?.root;
-            let mut listed = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
-            let (directory, project) = listed.pop().context("there is no project")?;
-            let name = self.name.clone().unwrap_or_else(|| project.name.clone());
-            ensure!(
-                listed.is_empty() || name == project.name,
-                "--name would rename only the gateway, and {name} would replace and share the workloads of {}. \
-                 {COPY_ADVICE}",
-                project.name
-            );
-            if wrangler::is_project(&self.file) && self.no_build {
-                wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;
-            }
-            for (directory, mut project) in listed {
-                if wrangler::is_project(&self.file) {
-                    project.deploy = project.deploy.merge(wrangler::object_flags(&flags)?)?;
-                }
-                workloads
-                    .push(BuiltWorkload::from_project(&directory, project, policy).context(NOT_DEPLOYED)?);
-            }
-            let component = project_component(&directory, &project, policy).context(NOT_DEPLOYED)?;
-            if wrangler::is_project(&self.file) && !self.no_build {
-                wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;
-            }
-            shard_function = shard_function.or_else(|| project.shard_function_path(&directory));
-            (name, component, project.deploy.merge(flags)?)
+        let mut workloads = if self.file.is_dir() {
+            self.build_project(flags, policy)?
         } else {
-            wrangler::check_environment(&self.file, self.env.as_deref())?;
-            (self.name.clone().map_or_else(|| name_from_file(&self.file), Ok)?, self.file.clone(), flags)
+            ensure!(self.env.is_none(), "--env needs the directory of a project, whose manifest defines it");
+            let name = self.name.clone().map_or_else(|| name_from_file(&self.file), Ok)?;
+            vec![BuiltWorkload::new(name, self.file.clone(), flags)]
         };
-        workloads.push(
-            BuiltWorkload::new(name, component, options, shard_function, policy).context(NOT_DEPLOYED)?,
-        );
+        if let (Some(path), Some(workload)) = (&self.shard_function, workloads.last_mut()) {
+            workload.set_shard_function(path, policy).context(NOT_DEPLOYED)?;
+        }
         Ok(workloads)
     }
-}
 
-/// Formats the result of a deploy.
-pub(crate) fn format_result(deployment: &Deployed) -> String {
-    let Deployed { name, version, canary, confirmed_by, .. } = deployment;
-    let confirmation = format!("confirmed by {} node(s)", confirmed_by.len());
-    match canary {
-        _ if deployment.unchanged => {
-            format!("{name} version {version} is already deployed, {confirmation}; nothing was changed")
+    fn build_project(&self, flags: DeployOptions, policy: BuildPolicy) -> anyhow::Result<Vec<BuiltWorkload>> {
+        let is_wrangler = wrangler::is_project(&self.file);
+        let purpose = if self.no_build { Purpose::DeployBuilt } else { Purpose::Build };
+        let PreparedProject { root, environment, .. } =
+            wrangler::prepare(&self.file, self.env.as_deref(), &flags, purpose).context(NOT_DEPLOYED)?;
+        let mut projects =
+            Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root, environment.as_deref())?;
+        let ((_, main), listed) = projects.split_last_mut().context("there is no project")?;
+        let name = main.names.full_name(self.name.as_ref().unwrap_or(&main.name));
+        ensure!(
+            listed.is_empty() || name == main.workload_name(),
+            "--name would rename only the gateway, and {name} would replace and share the workloads of {}. \
+             {COPY_ADVICE}",
+            main.workload_name()
+        );
+        for (directory, project) in listed {
+            if is_wrangler {
+                project.apply_flags(wrangler::object_flags(&flags)?)?;
+            } else if !has_manifest(directory) {
+                project.deploy.config.extend(flags.config.clone());
+            }
         }
-        None => format!("{name} version {version} is deployed, {confirmation}"),
-        Some(share) => format!(
-            "{name} version {version} is a canary on {share} of the shards, {confirmation}; monitor it with \
-             `shardloom workloads {name}`, then run `shardloom promote {name}` to deploy it to all shards \
-             or `shardloom rollback {name}` to cancel it"
-        ),
+        main.apply_flags(flags)?;
+        if self.shard_function.is_some() {
+            main.deploy.shard_function = None;
+        }
+        if is_wrangler && self.no_build {
+            wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;
+        }
+        let mut workloads = Vec::new();
+        for (directory, project) in projects {
+            let component = project_component(&directory, &project, policy).context(NOT_DEPLOYED)?;
+            let workload = BuiltWorkload::from_project(&directory, project, component, policy);
+            workloads.push(workload.context(NOT_DEPLOYED)?);
+        }
+        if is_wrangler && !self.no_build {
+            wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;
+        }
+        if let Some(main) = workloads.last_mut() {
+            main.name = name;
+        }
+        Ok(workloads)
     }
 }
 

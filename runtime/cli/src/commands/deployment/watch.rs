@@ -1,6 +1,6 @@
 //! `shardloom dev --watch`: builds and deploys a project whenever its source changes.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
@@ -9,12 +9,12 @@ use shardloom_api::manifest::{InheritedField, Manifest};
 use shardloom_api::secrets::{self, SecretsChange};
 
 use super::application::BuiltWorkload;
-use super::deploy::format_result;
-use super::differences;
+use super::submission::Submission;
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::commands::develop::build::wrangler::{PreparedProject, Purpose};
 use crate::commands::develop::build::{BuildPolicy, assets, project_components, wrangler};
 use crate::deploy_options::DeployOptions;
+use crate::listed_projects::Listing;
 use crate::output;
 use crate::project::{PROJECT_FILE, Project, ProjectKind};
 use crate::source::{SourceFile, files};
@@ -27,15 +27,14 @@ const BACKOFF_MAX: Duration = Duration::from_secs(15);
 /// Watches a project directory.
 pub struct ProjectWatcher {
     directory: PathBuf,
-    /// The environment of a Wrangler project.
     environment: Option<String>,
     /// Fingerprint of the source at the last build.
     built: Option<SourceFingerprint>,
     /// Set if deploying the last build failed with a transient error.
     retry: Option<DeployRetry>,
-    /// The workloads that are built but not yet deployed, in order.
-    pending: VecDeque<BuiltWorkload>,
-    /// The last deploy of each workload, with the modification times of its components.
+    /// The workloads of the last build, with the gateway last.
+    workloads: Vec<BuiltWorkload>,
+    /// The workloads of the last deploy, with the modification times of their components.
     deployed: BTreeMap<String, (BuiltWorkload, ComponentTimes)>,
     /// The local secrets of a Wrangler project, as of the last build.
     secrets: BTreeMap<String, String>,
@@ -73,18 +72,20 @@ struct SourceFingerprint {
 }
 
 impl ProjectWatcher {
-    /// Creates a watcher. Fails if `directory` is not a workload project.
+    /// Creates a watcher. Fails if `directory` is not a workload project, or lacks the environment.
     pub fn new(directory: PathBuf, environment: Option<String>) -> anyhow::Result<ProjectWatcher> {
-        wrangler::check_environment(&directory, environment.as_deref())?;
         if !wrangler::is_project(&directory) {
-            Project::open_as(&directory, ProjectKind::Workload)?;
+            let project = Project::open_as(&directory, ProjectKind::Workload)?;
+            if environment.is_some() {
+                project.with_listed(&directory, environment.as_deref())?;
+            }
         }
         Ok(ProjectWatcher {
             directory,
             environment,
             built: None,
             retry: None,
-            pending: VecDeque::new(),
+            workloads: Vec::new(),
             deployed: BTreeMap::new(),
             secrets: BTreeMap::new(),
             deployed_secrets: BTreeMap::new(),
@@ -101,7 +102,7 @@ impl ProjectWatcher {
             self.retry = None;
             match self.build() {
                 Ok(workloads) => {
-                    self.pending = workloads;
+                    self.workloads = workloads;
                     self.deploy(client, None);
                 }
                 Err(error) => self.print_error(&format!("{error:#}")),
@@ -111,7 +112,7 @@ impl ProjectWatcher {
         }
     }
 
-    fn build(&mut self) -> anyhow::Result<VecDeque<BuiltWorkload>> {
+    fn build(&mut self) -> anyhow::Result<Vec<BuiltWorkload>> {
         let flags = DeployOptions::default();
         let prepared =
             wrangler::prepare(&self.directory, self.environment.as_deref(), &flags, Purpose::Develop);
@@ -119,9 +120,10 @@ impl ProjectWatcher {
         if prepared.as_ref().map_or(true, |prepared| prepared.has_custom_build) {
             self.built = Some(fingerprint(&self.directory));
         }
-        let PreparedProject { root, secrets, .. } = prepared?;
+        let PreparedProject { root, environment, secrets, .. } = prepared?;
         self.secrets = secrets;
-        let projects = Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root)?;
+        let projects =
+            Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root, environment.as_deref())?;
         // A project that has only code is rebuilt on every save, because it may depend on untracked files.
         let policy = match &projects[..] {
             [(_, project)] if project.gateway.assets.is_none() => BuildPolicy::Always,
@@ -129,8 +131,7 @@ impl ProjectWatcher {
         };
         let components = project_components(&projects, policy)?;
         let complete = |((directory, project), component): ((PathBuf, Project), _)| {
-            let shard_function = project.shard_function_path(&directory);
-            BuiltWorkload::new(project.name, component, project.deploy, shard_function, policy)
+            BuiltWorkload::from_project(&directory, project, component, policy)
         };
         projects.into_iter().zip(components).map(complete).collect()
     }
@@ -149,31 +150,35 @@ impl ProjectWatcher {
         }
     }
 
-    /// Deploys the pending workloads that have changed.
+    /// Deploys the last build, unless it is already deployed.
     fn try_deploy(&mut self, client: &Client) -> anyhow::Result<()> {
         self.deploy_secrets(client)?;
-        while let Some(workload) = self.pending.front() {
+        let records = BTreeMap::from_iter(self.workloads.iter().map(|workload| {
             let files = [Some(&*workload.component), workload.shard_function_file()];
-            let record = (workload.clone(), files.map(|file| file?.metadata().ok()?.modified().ok()));
-            if self.deployed.get(&workload.name) != Some(&record) {
-                // The files are the whole truth here, so a rule that is deleted from them ends.
-                let stated_defaults = [InheritedField::KeyLimits, InheritedField::HostOnly].into();
-                let consequences = workload.consequences(client)?;
-                let base = Manifest { stated_defaults, ..Manifest::default() };
-                let deployment = workload.deploy(client, base, !consequences.is_empty())?.value;
-                consequences.iter().for_each(output::print_stderr);
-                output::print_stdout(format_result(&deployment) + &workload.format_urls(client));
-                differences::print(&deployment);
-                self.deployed.insert(workload.name.clone(), record);
-            }
-            self.pending.pop_front();
+            let times = files.map(|file| file?.metadata().ok()?.modified().ok());
+            (workload.name.clone(), (workload.clone(), times))
+        }));
+        if records == self.deployed {
+            return Ok(());
         }
+        let mut consequences = Vec::new();
+        for workload in &self.workloads {
+            consequences.extend(workload.consequences(client)?);
+        }
+        // The files are the whole truth here, so a rule that is deleted from them ends.
+        let stated_defaults = [InheritedField::KeyLimits, InheritedField::HostOnly].into();
+        let base = Manifest { stated_defaults, ..Manifest::default() };
+        let submission = Submission::upload(client, &self.workloads, base, &self.directory)?;
+        let report = submission.send(client, !consequences.is_empty())?;
+        consequences.iter().for_each(output::print_stderr);
+        report.print(|name| records.get(name) != self.deployed.get(name));
+        self.deployed = records;
         Ok(())
     }
 
     /// Sets the secrets on the Worker, which is the last workload. Its objects read them too.
     fn deploy_secrets(&mut self, client: &Client) -> anyhow::Result<()> {
-        let Some(worker) = self.pending.back().filter(|_| self.secrets != self.deployed_secrets) else {
+        let Some(worker) = self.workloads.last().filter(|_| self.secrets != self.deployed_secrets) else {
             return Ok(());
         };
         let removed = self.deployed_secrets.keys().filter(|name| !self.secrets.contains_key(*name));
@@ -231,6 +236,10 @@ fn fingerprint(directory: &Path) -> SourceFingerprint {
     let mut watched = watched_files(directory);
     for listed in Project::open(directory).into_iter().flat_map(|project| project.gateway.workloads) {
         watched.extend(watched_files(&directory.join(listed)));
+    }
+    if let Ok(Some(listing)) = Listing::find(directory) {
+        let path = listing.root.join(PROJECT_FILE);
+        watched.extend(path.metadata().map(|metadata| SourceFile { path, metadata }));
     }
     if wrangler::is_project(directory) {
         watched.extend(wrangler::variable_files(directory));
@@ -346,13 +355,7 @@ mod tests {
 
         let mut watch = ProjectWatcher::new(directory.path().to_owned(), None).unwrap();
         watch.built = Some(fingerprint(directory.path()));
-        watch.pending.extend(BuiltWorkload::new(
-            "g".into(),
-            component,
-            Default::default(),
-            None,
-            BuildPolicy::Never,
-        ));
+        watch.workloads.push(BuiltWorkload::new("g".into(), component, Default::default()));
         watch.deploy(&client, None);
         let retry = watch.retry.as_mut().expect("the deploy must be retried");
         assert!(retry.last_error.contains("nobody leads"), "{}", retry.last_error);

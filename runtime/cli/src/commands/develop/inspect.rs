@@ -7,7 +7,9 @@ use clap::Args;
 use serde_json::{Value, json};
 use shardloom_host::{ImportStatus, Inspection, inspect};
 
+use super::build::{BuildPolicy, project_component};
 use crate::global::Global;
+use crate::project::Project;
 use crate::table::{Align, Table};
 
 /// Show a component's imports, exports and deploy requirements.
@@ -15,14 +17,19 @@ use crate::table::{Align, Table};
 #[command(after_help = "Example:
   shardloom inspect target/guests/word-count.wasm")]
 pub struct Inspect {
-    /// Component file.
+    /// Component file or project directory. A project is built first if its component is out of date.
     file: PathBuf,
 }
 
 impl Inspect {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let display_path = self.file.display().to_string();
-        let bytes = std::fs::read(&self.file).with_context(|| display_path.clone())?;
+        let file = if self.file.is_dir() {
+            project_component(&self.file, &Project::open(&self.file)?, BuildPolicy::IfNeeded)?
+        } else {
+            self.file
+        };
+        let display_path = file.display().to_string();
+        let bytes = std::fs::read(&file).with_context(|| display_path.clone())?;
         let inspection = inspect(&bytes).with_context(|| display_path.clone())?;
         let reply = to_json(&display_path, bytes.len(), &inspection);
         global.output().print(&reply, || to_text(&display_path, bytes.len(), &inspection))

@@ -37,20 +37,24 @@ fn versions(cluster: &Cluster) -> Result<Vec<String>> {
 }
 
 #[test]
-fn interrupted_deploy_keeps_serving_and_can_be_repeated() {
+fn failed_deploy_changes_nothing() {
     with_gateway(1, &[], |cluster| {
         let valid = "callers = 'token'";
         assert_fails(deploy_application(cluster, "", &[]), "clients can bypass the gateway");
-        for flag in
-            ["--canary=5%", "--name=staging", "--state-scope=object", "--key-limit=a=1", "--history=1h"]
-        {
+        for flag in [
+            "--require-label=a=b",
+            "--name=staging",
+            "--state-scope=object",
+            "--key-limit=a=1",
+            "--history=1h",
+        ] {
             assert_fails(deploy_application(cluster, valid, &[flag]), flag.split('=').next().unwrap());
         }
         assert_eq!(versions(cluster)?, ["live 1", "site 1"]);
 
-        let report = "`shardloom rollback live`\n  counter: failed\n  site: not attempted";
-        assert_fails(deploy_application(cluster, "callers = 'token'\nresident = true", &[]), report);
-        assert_eq!(versions(cluster)?, ["live 2", "site 1"]);
+        let invalid = "callers = 'token'\nstate_scope = 'shard'\nresident = true";
+        assert_fails(deploy_application(cluster, invalid, &[]), "counter: --resident");
+        assert_eq!(versions(cluster)?, ["live 1", "site 1"]);
         assert_eq!(add(cluster, 0, "a").send()?.text(), "1");
 
         let result: Value = serde_json::from_str(&deploy_application(cluster, valid, &["--json"])?)?;

@@ -1,6 +1,7 @@
 //! Gateways, with the guest `gateway` in front of the rooms of the guest `live`.
 
 mod access;
+mod applications;
 mod deploys;
 mod direct;
 mod failures;

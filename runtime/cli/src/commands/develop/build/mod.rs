@@ -34,7 +34,8 @@ const WIT: &str = "wit";
 /// Build a project into a WebAssembly component.
 ///
 /// A project is a directory with a `shardloom.toml`, as created by `shardloom new`, or with a Wrangler file.
-/// After the build, the command shows the component's requirements.
+/// A gateway is built with the directories that it lists in `workloads`. After the build, the command shows
+/// the component's requirements.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom build
@@ -43,7 +44,8 @@ pub struct Build {
     /// Project directory.
     #[arg(default_value = ".")]
     directory: PathBuf,
-    /// Environment of a Wrangler project. Defaults to `CLOUDFLARE_ENV`.
+    /// Environment to build for. It affects only the build of a Wrangler project, whose default is
+    /// `CLOUDFLARE_ENV`.
     #[arg(long, value_name = "NAME")]
     env: Option<String>,
 }
@@ -51,10 +53,10 @@ pub struct Build {
 impl Build {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let flags = DeployOptions::default();
-        let root =
-            wrangler::prepare(&self.directory, self.env.as_deref(), &flags, wrangler::Purpose::Build)?.root;
+        let wrangler::PreparedProject { root, environment, .. } =
+            wrangler::prepare(&self.directory, self.env.as_deref(), &flags, wrangler::Purpose::Build)?;
         let project = Project::open(&root)?;
-        for (directory, project) in project.clone().with_listed(&root)? {
+        for (directory, project) in project.clone().with_listed(&root, environment.as_deref())? {
             build(&directory, &project)?;
         }
         if wrangler::is_project(&self.directory) {

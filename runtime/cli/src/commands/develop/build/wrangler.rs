@@ -36,6 +36,8 @@ pub(crate) enum Purpose {
 pub(crate) struct PreparedProject {
     #[serde(skip)]
     pub(crate) root: PathBuf,
+    /// The environment to deploy to. A Wrangler project can also select it in its files.
+    pub(crate) environment: Option<String>,
     /// Whether the project has a build command of its own, which may write to its directory.
     pub(crate) has_custom_build: bool,
     pub(crate) secrets: BTreeMap<String, String>,
@@ -80,9 +82,9 @@ pub(crate) fn prepare(
     flags: &DeployOptions,
     purpose: Purpose,
 ) -> anyhow::Result<PreparedProject> {
-    check_environment(directory, environment)?;
     if !is_project(directory) {
-        return Ok(PreparedProject { root: directory.to_owned(), ..PreparedProject::default() });
+        let environment = environment.map(str::to_owned);
+        return Ok(PreparedProject { root: directory.to_owned(), environment, ..PreparedProject::default() });
     }
     let generated = directory.join(GENERATED_DIRECTORY);
     write_sdk(&generated)?;
@@ -99,15 +101,6 @@ pub(crate) fn prepare(
     let status = script.status().context("cannot start Node.js")?;
     ensure!(status.success(), "cannot translate the Wrangler project: see the error above");
     Ok(PreparedProject { root: generated, ..serde_json::from_slice(&fs::read(report)?)? })
-}
-
-pub(crate) fn check_environment(directory: &Path, environment: Option<&str>) -> anyhow::Result<()> {
-    ensure!(
-        environment.is_none() || is_project(directory),
-        "--env selects an environment of a Wrangler file, but {} is not a Wrangler project",
-        directory.display()
-    );
-    Ok(())
 }
 
 /// Returns the hidden files from which Wrangler reads variables.

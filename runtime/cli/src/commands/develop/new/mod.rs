@@ -232,7 +232,7 @@ mod tests {
                 assert!(readme.contains("greeter") && !readme.contains("{name}"), "{readme}");
                 match template {
                     Some(_) if opened.is_gateway() => {
-                        assert!(opened.with_listed(directory.path()).unwrap().len() > 1)
+                        assert!(opened.with_listed(directory.path(), None).unwrap().len() > 1)
                     }
                     Some(_) => assert!(trial_commands(&files).next().is_some(), "no command in {readme}"),
                     None => assert!(!readme.contains('{'), "{readme}"),

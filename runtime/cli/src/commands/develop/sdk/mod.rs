@@ -14,8 +14,9 @@ pub(super) use self::files::{PROGRAM_FILE, SDK, files};
 use self::plan::UpdatePlan;
 pub(super) use self::record::{RECORD_FILE, SdkRecord};
 use crate::global::Global;
+use crate::listed_projects::Listing;
 use crate::output;
-use crate::project::Project;
+use crate::project::{Project, has_manifest};
 
 /// Maximum number of edited files in an error. A formatter changes hundreds.
 const CONFLICTS_SHOWN_MAX: usize = 20;
@@ -57,6 +58,9 @@ struct Update {
 impl Sdk {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let SdkAction::Update(Update { directory, dry_run, force }) = self.action;
+        // A class without a manifest uses its application's SDK.
+        let listing = Listing::find(&directory).ok().flatten().filter(|_| !has_manifest(&directory));
+        let directory = listing.map_or(directory, |listing| listing.root);
         let mut plan = UpdatePlan::new(&directory, &Project::open(&directory)?)?;
         if force {
             plan.conflicts.append(&mut plan.kept);

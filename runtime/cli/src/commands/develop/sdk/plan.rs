@@ -148,13 +148,7 @@ mod tests {
         for &language in Language::value_variants() {
             let temporary = tempfile::tempdir().unwrap();
             let directory = temporary.path();
-            let project = Project {
-                gateway: Default::default(),
-                name: "a".into(),
-                kind: ProjectKind::Workload,
-                language,
-                deploy: Default::default(),
-            };
+            let project = Project::new("a", ProjectKind::Workload, language);
             let mut old = files(&project, false).unwrap();
             assert!(old.keys().all(|path| part_of(path).is_some()));
             let mut paths = old.clone().into_keys().filter(|path| !path.ends_with(PROGRAM_FILE));

@@ -13,7 +13,8 @@ use shardloom_protocol::workload::{WorkloadLimits, WorkloadSpec};
 use crate::client::Client;
 use crate::commands::develop::build::{BuildPolicy, project_component};
 use crate::commands::objects::sql::migrate::{deployed_migrations, read_migrations};
-use crate::project::{Project, ProjectKind};
+use crate::listed_projects::Listing;
+use crate::project::{Project, ProjectKind, has_manifest};
 use crate::prompt::PromptMode;
 
 const NO_LIST: &str = "does not list its migrations, as only current TypeScript and Python builds do. \
@@ -41,7 +42,8 @@ impl MigrationSource {
         );
         let (version, deployed) = deployed_migrations(client, workload)?;
         let is_build = |path: &Path| {
-            path.join("shardloom.toml").exists()
+            has_manifest(path)
+                || matches!(Listing::find(path), Ok(Some(_)))
                 || path.extension().is_some_and(|extension| extension == "wasm")
         };
         let (migrations, limits) = match paths {
