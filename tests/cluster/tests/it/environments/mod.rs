@@ -15,7 +15,11 @@ fn with_nodes(nodes: usize, test: impl FnOnce(&mut Cluster) -> Result<()>) {
 }
 
 fn deploy_class(cluster: &Cluster, name: &str, flags: &[&str]) -> Result<()> {
-    cluster.deploy("linked", name, &[&[&*format!("--config=NAME={name}")], flags].concat())
+    cluster.deploy(
+        "linked",
+        name,
+        &[&["--state-scope=object", &format!("--config=NAME={name}")], flags].concat(),
+    )
 }
 
 fn set_secret(cluster: &Cluster, workload: &str, value: &str) -> Result<()> {
