@@ -10,7 +10,7 @@ use axum::routing::get;
 use shardloom_api as api;
 
 use super::admin_api::{
-    access, audit, backup, certificates, components, events, fences, health, history, load, logs, migrations,
+    access, applications, audit, backup, certificates, components, events, fences, health, history, load, logs, migrations,
     nodes, object_location, operations, plans, repair, restore, secrets, settings, sql, status, timers,
     traffic, weigher, why, workflows, workloads,
 };
@@ -116,6 +116,7 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .serve(&api::sql::EXPORT, sql::export)
         .json(&api::migrations::LIST, migrations::list)
         .json(&api::migrations::RUN, migrations::run)
+        .serve(&api::migrations::CHECK, migrations::check)
         .json(&api::history::POINTS, history::points)
         .serve(&api::history::PAST, history::past)
         .json(&api::workflows::LIST, workflows::list)
@@ -136,6 +137,11 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .json(&api::fences::UNFENCE, fences::unfence)
         .json(&api::workloads::PROMOTE, workloads::promote)
         .json(&api::workloads::ROLL_BACK, workloads::roll_back)
+        .json(&api::applications::LIST, applications::list)
+        .json(&api::applications::SHOW, applications::show)
+        .json(&api::applications::DEPLOY, applications::deploy)
+        .json(&api::applications::PROMOTE, applications::promote)
+        .json(&api::applications::ROLL_BACK, applications::roll_back)
         .json(&api::weigher::SHOW, weigher::show)
         .json(&api::weigher::SET, weigher::set)
         .json(&api::weigher::UNSET, weigher::unset)

@@ -4,7 +4,8 @@
 //! - [`timers`] fires timers, [`messages`] delivers messages, and [`live`] handles queries, feeds and
 //!   WebSockets.
 //! - [`inspect`] reads and edits an object's state. [`paging`] builds lists that span all shards.
-//! - [`sql`] runs an operator's statements on an object's database.
+//! - [`sql`] runs an operator's statements on an object's database. [`migration_check`] tries migrations on
+//!   all objects.
 //! - [`workflows`] decodes the rows of workflow runs for the CLI and the dashboard.
 //! - [`staged_restore`] restores a large object.
 //! - [`crons`] starts a Wrangler project's cron triggers.
@@ -21,6 +22,7 @@ pub mod inspect;
 mod internal_call;
 pub mod live;
 pub mod messages;
+pub mod migration_check;
 pub mod paging;
 pub mod sizes;
 pub mod sql;

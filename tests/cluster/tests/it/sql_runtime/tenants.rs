@@ -6,6 +6,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::{Value, json};
 use shardloom_harness::clients::{run_clients, run_clients_during};
 use shardloom_harness::cluster::{Cluster, READY_TIMEOUT, with_cluster};
+use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::{ClusterOptions, artefacts, until};
 
 use super::{
@@ -92,6 +93,48 @@ fn dry_run_names_the_failures_and_rollout_completes() {
         check_fails(cluster, &["sql", "w", "t00", "--mark-applied=3"], "has only 2")?;
         cluster.cli(&["sql", "w", "new", "--import", &write_file(cluster, "t.csv", "data\n7\n")?])?;
         check_rows(cluster, "new", "run", "SELECT * FROM t", json!([[1, 7]]))
+    });
+}
+
+#[test]
+fn deployer_tries_migrations_without_seeing_keys_or_rows() {
+    with_cluster(options(1), |cluster| {
+        release(cluster, &[TABLE])?;
+        for (key, second) in [("private-1", "private"), ("private-2", "other"), ("private-3", "other")] {
+            run(cluster, key, json!([format!("INSERT INTO t(data) VALUES ('private'), ('{second}')")]))?;
+        }
+        let deployer = |workload| {
+            let create = ["token", "create", "--role=deployer", "--name", workload, "--workload", workload];
+            anyhow::Ok(CommandLine {
+                token: cluster.cli(&create)?.trim().to_owned(),
+                ..cluster.command_line()
+            })
+        };
+        let (own, other) = (deployer("w")?, deployer("v")?);
+        let migrate = |operator: &CommandLine, script, flags: &[&str]| {
+            let next = build(cluster, &[TABLE, script])?;
+            let output = operator.command(&[&["migrate", "w", &next], flags].concat())?.output()?;
+            anyhow::Ok((output.status.success(), String::from_utf8([output.stdout, output.stderr].concat())?))
+        };
+        // SQLite quotes a bad path in its error.
+        let quoting = "UPDATE t SET data = json_extract('{}', data)";
+        ensure!(migrate(&cluster.command_line(), quoting, &["--dry-run"])?.1.contains("'private'"));
+        let column = "ALTER TABLE t ADD more";
+        for (operator, script, flags, succeeds, expected) in [
+            (&own, UNIQUE, &["--dry-run"][..], false, "2 would migrate, 1 would fail"),
+            (&own, UNIQUE, &["--dry-run", "--json"], false, "UNIQUE constraint failed: t.data"),
+            (&own, quoting, &["--dry-run"], false, "migration \"step-2\" failed; the reason is shown only"),
+            (&own, "CREATE MISTAKE", &["--dry-run"], false, "syntax error"),
+            (&own, column, &["--dry-run", "--sample=2"], true, "2 of 3 object(s)"),
+            (&own, column, &["--status"], true, "3 pending"),
+            (&own, column, &["--dry-run", "--prefix=p"], false, "--prefix needs an admin"),
+            (&other, column, &["--dry-run"], false, "403"),
+        ] {
+            let (success, text) = migrate(operator, script, flags)?;
+            ensure!(success == succeeds && text.contains(expected) && !text.contains("private"), "{text}");
+        }
+        ensure!(own.run(&["migrate", "w"]).is_err_and(|error| error.to_string().contains("403")));
+        Ok(())
     });
 }
 

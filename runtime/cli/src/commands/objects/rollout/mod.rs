@@ -2,13 +2,15 @@
 
 mod report;
 mod source;
+mod without_keys;
 
 use std::path::PathBuf;
 
 use anyhow::{Context, anyhow, ensure};
 use clap::Args;
 use rand::seq::SliceRandom;
-use shardloom_api::migrations::{MigrateRequest, RUN};
+use shardloom_api::Code;
+use shardloom_api::migrations::{CheckRequest, MigrateRequest, RUN};
 use shardloom_api::objects::ObjectListQuery;
 use shardloom_protocol::migrations::MigrationScript;
 
@@ -19,11 +21,14 @@ use super::sql::local_copy::LocalCopy;
 use super::sql::migrate::migrate_copy;
 use crate::client::LONG_TIMEOUT;
 use crate::global::Global;
+use crate::staged_object::is_rejection;
 
 /// Apply pending SQL migrations to all objects, or try them first.
 ///
 /// An object normally migrates at its next call. This command applies the deployed version's migrations now,
 /// while calls continue. It can be interrupted and repeated. It fails if any object fails, and lists those.
+///
+/// A `deployer` token can use `--dry-run` and `--status`. It sees no keys, and no error that may quote a row.
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom migrate shop ./shop --dry-run
@@ -74,7 +79,21 @@ impl Migrate {
             source.check_deployed(workload, self.yes)?;
         }
         let query = ObjectListQuery { prefix: self.prefix.clone(), ..ObjectListQuery::default() };
-        let mut keys = all_objects::list(&client, workload, query)?.objects;
+        let mut keys = match all_objects::list(&client, workload, query) {
+            Err(error) if mode != Mode::Apply && is_rejection(&error, &[Code::Forbidden]) => {
+                ensure!(self.prefix.is_empty(), "--prefix needs an admin token, because it reveals keys");
+                // The node hides the text of most errors, but a mistake in a script also fails locally.
+                if mode == Mode::DryRun {
+                    check_new_object(&source.migrations)?;
+                }
+                let sample = self.sample.map(usize::from);
+                let request = CheckRequest { migrations: source.migrations, limits: source.limits, sample };
+                let (total, reports) = without_keys::check(&client, workload, &request)?;
+                let summary = Summary::new(mode, &request.migrations, total, reports.into_iter());
+                return self.print(global, &summary);
+            }
+            list => list?.objects,
+        };
         let total = keys.len();
         ensure!(total > 0 || self.prefix.is_empty(), "no key of {workload} starts with {:?}", self.prefix);
         if let Some(count) = self.sample {
@@ -106,7 +125,13 @@ impl Migrate {
             }
         }
         let summary = Summary::new(mode, &request.migrations, total, keys.into_iter().zip(reports));
-        global.output().print(&serde_json::to_value(&summary)?, || summary.describe())?;
+        self.print(global, &summary)?;
+        if mode == Mode::DryRun { check_new_object(&request.migrations) } else { Ok(()) }
+    }
+
+    /// Prints the summary, and fails if the migrations fail on any object.
+    fn print(&self, global: &Global, summary: &Summary) -> anyhow::Result<()> {
+        global.output().print(&serde_json::to_value(summary)?, || summary.describe())?;
         let has_files =
             self.sources.iter().any(|path| path.extension().is_some_and(|extension| extension == "sql"));
         let hint = if has_files && summary.succeeded == 0 {
@@ -115,7 +140,7 @@ impl Migrate {
             ""
         };
         ensure!(summary.failed.is_empty(), "the migrations fail on {} object(s){hint}", summary.failed.len());
-        if mode == Mode::DryRun { check_new_object(&request.migrations) } else { Ok(()) }
+        Ok(())
     }
 }
 
