@@ -149,7 +149,7 @@ pub struct StartOperation {
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(default, deny_unknown_fields)]
 pub struct StoredBackup {
-    /// Whether the backup lacks unavailable shards.
+    /// Whether the backup lacks unavailable shards, or holds only one application.
     pub partial: bool,
 }
 

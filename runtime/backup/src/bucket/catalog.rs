@@ -26,6 +26,9 @@ pub struct BackupSummary {
     pub id: BackupId,
     pub url: String,
     pub cluster_id: String,
+    /// The application, if the backup holds only its workloads.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub application: Option<String>,
     pub started_at_unix_s: u64,
     pub finished_at_unix_ms: Option<u64>,
     pub shards: u32,
@@ -84,6 +87,7 @@ fn summarize(bucket: &Bucket, id: BackupId, index: &BackupIndex) -> BackupSummar
         id,
         url: bucket.url.with_backup(Some(id)).to_string(),
         cluster_id: manifest.cluster.clone(),
+        application: manifest.application.clone(),
         started_at_unix_s: manifest.begun_at_unix_s,
         finished_at_unix_ms: manifest.finished_at_unix_ms,
         shards: manifest.shard_count,
@@ -92,6 +96,20 @@ fn summarize(bucket: &Bucket, id: BackupId, index: &BackupIndex) -> BackupSummar
         rows: manifest.rows(),
         bytes: manifest.bytes(),
         bytes_added: index.bytes_added_by(id),
+    }
+}
+
+/// Fails if the prefix has backups of anything but this application. A restore and a prune treat a cluster's
+/// newest backup as the successor of its others, so it must not hold less than they do.
+pub fn ensure_only_application(bucket: &Bucket, application: &str) -> anyhow::Result<()> {
+    let mut summaries = read(bucket)?.into_iter().filter_map(|entry| entry.summary);
+    match summaries.find(|summary| summary.application.as_deref() != Some(application)) {
+        Some(other) => bail!(
+            "{} has backups of {}. Give the backups of {application} their own prefix",
+            bucket.url,
+            other.application.as_deref().unwrap_or("a whole cluster")
+        ),
+        None => Ok(()),
     }
 }
 

@@ -307,6 +307,7 @@ mod tests {
     use shardloom_sharding::ids::{Epoch, Position, Tail};
 
     use super::*;
+    use crate::bucket::catalog::ensure_only_application;
     use crate::bucket::download::DownloadedBackup;
     use crate::files::BackupFiles;
     use crate::sent_messages::tests::{name, retained};
@@ -348,6 +349,18 @@ mod tests {
         assert!(next.reusable_shard(0).is_none() && next.reusable_shard(1).is_some());
         next.start_attempt(Digest([1; 32]));
         assert!(next.reusable_shard(1).is_none());
+    }
+
+    #[test]
+    fn application_needs_its_own_prefix() {
+        let bucket = Bucket::in_memory();
+        let mut allowed = Vec::new();
+        for application in [Some("shop".to_owned()), None] {
+            let manifest = BackupManifest { application, ..BackupManifest::new("c".into(), 0, 1) };
+            BucketUpload::start(&bucket, BackupMode::Incremental).unwrap().finish(&manifest).unwrap();
+            allowed.push(["shop", "shop@pr"].map(|name| ensure_only_application(&bucket, name).is_ok()));
+        }
+        assert_eq!(allowed, [[true, false], [false, false]]);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 mod access_control;
 mod access_rules;
+mod application_commands;
 mod backup;
 mod bench;
 mod bucket_backup;
@@ -18,6 +19,7 @@ mod deploy;
 mod dev;
 mod discovery;
 mod disk_faults;
+mod environments;
 mod erasure;
 mod events_and_audit;
 mod examples;

@@ -20,6 +20,25 @@ impl GatewayLinks {
         GatewayLinks { is_gateway: spec.is_gateway(), targets }
     }
 
+    /// Like [`GatewayLinks::note_unchanged_targets`], for a command that has `--app`.
+    pub(crate) fn suggest_application(&self, name: &str) {
+        if !self.targets.is_empty() {
+            output::print_stderr(format!(
+                "the gateway's workloads were not changed: {}. To include them, use --app {name}",
+                self.targets.join(", ")
+            ));
+        }
+    }
+
+    /// Points from a gateway's own `subject`, such as its logs, to that of its application.
+    pub(crate) fn suggest_showing_application(&self, name: &str, subject: &str) {
+        if !self.targets.is_empty() {
+            output::print_stderr(format!(
+                "{name} is a gateway. To include the {subject} of its workloads, use --app {name}"
+            ));
+        }
+    }
+
     pub(crate) fn note_unchanged_targets(&self) {
         if !self.targets.is_empty() {
             output::print_stderr(format!(

@@ -1,8 +1,8 @@
 //! `shardloom logs`: shows guest logs from all nodes.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::io::{self, Write};
-use std::sync::mpsc;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -13,12 +13,14 @@ use shardloom_api::logs::{Failure, LOGS, LogLevel, LogLine, LogNews, LogQuery};
 use shardloom_api::text::escape_line;
 use shardloom_api::{Code, workloads};
 
+use crate::application_members::{ApplicationFlag, Members};
 use crate::client::{Client, ClientError, SHORT_TIMEOUT};
+use crate::commands::deployment::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::terminal::{LineStyle, colorize};
 use crate::{node_selector, output};
 
-/// The capacity of the channel from the reader thread to the terminal.
+/// The capacity of the channel from the reader threads to the terminal.
 const LINES_MAX: usize = 1_024;
 /// A cluster may log nothing for a long time.
 const FOLLOW_IDLE_TIMEOUT: Duration = Duration::from_secs(365 * 24 * 60 * 60);
@@ -35,12 +37,15 @@ const RECENT_MAX: usize = 128;
 #[command(after_help = "Examples:
   shardloom logs
   shardloom logs words --follow
-  shardloom logs words --level error
+  shardloom logs --app tracker --level error
   shardloom logs words --level warn --containing timeout
   shardloom logs words --tail 20 --json")]
 pub struct Logs {
     /// Show only lines from this workload. It must be deployed, or still have lines.
+    #[arg(conflicts_with = "app")]
     workload: Option<String>,
+    #[command(flatten)]
+    application: ApplicationFlag,
     /// Minimum level: `trace`, `debug`, `info`, `warn`, `error` or `critical`.
     #[arg(long, value_name = "LEVEL", value_parser = parse_level)]
     level: Option<LogLevel>,
@@ -56,7 +61,7 @@ pub struct Logs {
     /// Stream new lines until interrupted.
     #[arg(long, short)]
     follow: bool,
-    /// Number of most recent lines to show from each node.
+    /// Number of most recent lines to show from each node. With `--app`, this applies to each workload.
     #[arg(long, value_name = "LINES", default_value_t = 100)]
     tail: u32,
 }
@@ -98,39 +103,41 @@ fn check_workload(client: &Client, workload: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// A line of a log stream, or the error that ended the stream.
+type StreamItem = anyhow::Result<String>;
+
 impl Logs {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let client = global.client()?;
+        let client = Arc::new(global.client()?);
         if let Some(workload) = &self.workload {
             check_workload(&client, workload)?;
+            GatewayLinks::read(&client, workload).suggest_showing_application(workload, "logs");
         }
-        // One node collects the lines, because the others may have no HTTP address that this machine can
-        // reach.
-        let query = LogQuery {
-            workload: self.workload.clone(),
-            shard: self.shard,
-            level: self.level,
-            containing: self.containing.clone(),
-            tail: Some(self.tail as usize),
-            follow: self.follow,
-            everywhere: true,
+        let filters = match &self.application.app {
+            Some(application) => Members::read(&client, application)?.names().into_iter().map(Some).collect(),
+            None => vec![self.workload.clone()],
         };
         let only_node = self.node.as_ref().map(|node| node_selector::resolve(&client, node)).transpose()?;
-        let idle_timeout = if self.follow { FOLLOW_IDLE_TIMEOUT } else { SHORT_TIMEOUT };
-        let missing_count = thread::scope(|scope| -> anyhow::Result<usize> {
-            let (sender, incoming) = mpsc::sync_channel(LINES_MAX);
-            let reader = scope.spawn(move || {
-                let mut lines = LineSplitter { sender, partial_line: Vec::new() };
-                client.download(&LOGS.target("", &query), idle_timeout, &mut lines)
-            });
-            let missing_count = self.print_lines(global, &incoming, only_node.as_deref());
-            // This stops the reader if the output was closed.
-            drop(incoming);
-            let missing_count = missing_count?;
-            reader.join().map_err(|_| anyhow!("cannot read the logs"))??;
-            Ok(missing_count)
-        })?;
-        ensure!(!self.follow, "the node has closed the log stream; run the command again");
+        let (sender, incoming) = mpsc::sync_channel(LINES_MAX);
+        // Each workload has its own stream, because that is the unit that a scoped token may read.
+        for workload in filters {
+            // One node collects the lines, because the others may have no HTTP address that this machine can
+            // reach.
+            let query = LogQuery {
+                workload,
+                shard: self.shard,
+                level: self.level,
+                containing: self.containing.clone(),
+                tail: Some(self.tail as usize),
+                follow: self.follow,
+                everywhere: true,
+            };
+            let (client, sender) = (Arc::clone(&client), sender.clone());
+            // The thread ends with the process. Joining it would wait for the next line of a silent workload.
+            thread::spawn(move || read_stream(&client, &query, sender));
+        }
+        drop(sender);
+        let missing_count = self.print_lines(global, &incoming, only_node.as_deref())?;
         ensure!(
             missing_count == 0,
             "the logs of {missing_count} node(s) are missing; to read one node, pass --node"
@@ -138,49 +145,67 @@ impl Logs {
         Ok(())
     }
 
-    /// Returns the number of nodes whose lines are missing.
+    /// Returns the number of nodes whose lines are missing. Fails if a stream does.
     fn print_lines(
         &self,
         global: &Global,
-        incoming: &mpsc::Receiver<String>,
+        incoming: &mpsc::Receiver<StreamItem>,
         only_node: Option<&str>,
-    ) -> io::Result<usize> {
+    ) -> anyhow::Result<usize> {
         let is_excluded = |node: &str| only_node.is_some_and(|only_node| only_node != node);
         let mut out = io::stdout().lock();
-        let mut missing_count = 0;
+        let mut missing_nodes = BTreeSet::new();
         let mut recent = RecentLines::default();
         while let Some(batch) = next_batch(incoming, self.follow.then_some(REORDER_WINDOW)) {
-            for line in batch {
+            for item in batch {
+                let line = item?;
                 match serde_json::from_str(&line) {
                     Ok(LogNews::Line(line)) if is_excluded(&line.node) => {}
                     Ok(LogNews::Missed { node, .. } | LogNews::Missing { node, .. })
                         if is_excluded(&node) => {}
                     Ok(LogNews::Missing { node, missing }) => {
-                        missing_count += 1;
-                        let reason = escape_line(&missing);
-                        output::print_stderr(format!(
-                            "shardloom: the logs of node {node} are missing: {reason}"
-                        ));
+                        if missing_nodes.insert(node.clone()) {
+                            let reason = escape_line(&missing);
+                            output::print_stderr(format!(
+                                "shardloom: the logs of node {node} are missing: {reason}"
+                            ));
+                        }
                     }
                     _ if global.output().is_json() => writeln!(out, "{line}")?,
                     _ => writeln!(out, "{}", colorize(&format_line(&line, &mut recent), line_style))?,
                 }
             }
         }
-        Ok(missing_count)
+        Ok(missing_nodes.len())
     }
 }
 
+/// Sends the lines of one stream to the terminal's thread, and then any error.
+fn read_stream(client: &Client, query: &LogQuery, sender: mpsc::SyncSender<StreamItem>) {
+    let idle_timeout = if query.follow { FOLLOW_IDLE_TIMEOUT } else { SHORT_TIMEOUT };
+    let mut lines = LineSplitter { sender, partial_line: Vec::new() };
+    let error = match client.download(&LOGS.target("", query), idle_timeout, &mut lines) {
+        Ok(()) if query.follow => anyhow!("the node has closed the log stream; run the command again"),
+        Ok(()) => return,
+        Err(error) => error.into(),
+    };
+    // This fails only if the command is ending already.
+    let _ = lines.sender.send(Err(error));
+}
+
 /// Receives the next batch of lines, sorted by time: those that arrive within `window`, or all of them if it
-/// is `None`. Returns `None` when the channel is closed.
-fn next_batch(incoming: &mpsc::Receiver<String>, window: Option<Duration>) -> Option<Vec<String>> {
+/// is `None`. Errors come last. Returns `None` when the channel is closed.
+fn next_batch(incoming: &mpsc::Receiver<StreamItem>, window: Option<Duration>) -> Option<Vec<StreamItem>> {
     let mut batch = vec![incoming.recv().ok()?];
     let end = window.map(|window| Instant::now() + window);
     batch.extend(std::iter::from_fn(|| match end {
         Some(end) => incoming.recv_timeout(end.checked_duration_since(Instant::now())?).ok(),
         None => incoming.recv().ok(),
     }));
-    batch.sort_by_cached_key(|line| serde_json::from_str(line).map_or(0, |line: LogLine| line.at_ms));
+    batch.sort_by_cached_key(|item| match item {
+        Ok(line) => serde_json::from_str(line).map_or(0, |line: LogLine| line.at_ms),
+        Err(_) => u64::MAX,
+    });
     Some(batch)
 }
 
@@ -257,7 +282,7 @@ fn indent_continuation_lines(text: &str) -> String {
 
 /// Splits a stream into lines.
 struct LineSplitter {
-    sender: mpsc::SyncSender<String>,
+    sender: mpsc::SyncSender<StreamItem>,
     partial_line: Vec<u8>,
 }
 
@@ -268,7 +293,7 @@ impl Write for LineSplitter {
             if self.partial_line.last() == Some(&b'\n') {
                 let line = String::from_utf8_lossy(&self.partial_line).trim_end().to_owned();
                 self.partial_line.clear();
-                self.sender.send(line).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
+                self.sender.send(Ok(line)).map_err(|_| io::Error::from(io::ErrorKind::BrokenPipe))?;
             }
         }
         Ok(bytes.len())
@@ -325,7 +350,7 @@ mod tests {
             lines.write_all(part.as_bytes()).unwrap();
         }
         drop(lines);
-        let received_lines: Vec<String> = incoming.iter().collect();
+        let received_lines: Vec<String> = incoming.iter().map(Result::unwrap).collect();
         assert_eq!(received_lines, ["ab", "c", ""]);
     }
 }

@@ -12,6 +12,7 @@ use shardloom_api::{Code, calendar, workloads};
 
 use super::dead_letters::{self, warn_if_paused};
 use super::listing::{self, ListItem, Page};
+use crate::application_members::{ApplicationFlag, Members, change_including_shared, format_names};
 use crate::client::{Client, ClientError, LONG_TIMEOUT};
 use crate::commands::deployment::gateway_links::GatewayLinks;
 use crate::commands::durable_objects;
@@ -90,11 +91,15 @@ pub struct Timers {
 ///
 /// The workload still serves calls. Run `shardloom resume` to end the pause.
 #[derive(Args)]
-#[command(after_help = "Example:
-  shardloom pause rooms")]
+#[command(after_help = "Examples:
+  shardloom pause rooms
+  shardloom pause --app tracker")]
 pub struct Pause {
     /// Workload name.
-    workload: String,
+    #[arg(required_unless_present = "app", conflicts_with = "app")]
+    workload: Option<String>,
+    #[command(flatten)]
+    application: ApplicationFlag,
 }
 
 /// Resume a workload's timers and message delivery.
@@ -104,13 +109,16 @@ pub struct Pause {
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom resume rooms
+  shardloom resume --app tracker
   shardloom resume --all")]
 pub struct Resume {
     /// Workload name.
-    #[arg(required_unless_present = "all")]
+    #[arg(required_unless_present_any = ["app", "all"], conflicts_with = "app")]
     workload: Option<String>,
+    #[command(flatten)]
+    application: ApplicationFlag,
     /// Resume every paused workload.
-    #[arg(long, conflicts_with = "workload")]
+    #[arg(long, conflicts_with_all = ["workload", "app"])]
     all: bool,
 }
 
@@ -246,31 +254,57 @@ impl ListItem for Timer {
 
 impl Pause {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let response = global.client()?.request(&PAUSE, &self.workload, &(), &(), LONG_TIMEOUT)?;
+        let client = global.client()?;
+        let pause = |name: &str| client.request(&PAUSE, name, &(), &(), LONG_TIMEOUT);
+        if let Some(application) = &self.application.app {
+            return change_application(global, &client, application, "paused", pause);
+        }
+        let name = self.workload.unwrap_or_default();
         global
             .output()
-            .print(&response.json, || format!("paused timers and message delivery for {0}\n", self.workload))
+            .print(&pause(&name)?.json, || format!("paused timers and message delivery for {name}\n"))
     }
 }
 
 impl Resume {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
         let client = global.client()?;
+        let resume = |name: &str| client.request(&RESUME, name, &(), &(), LONG_TIMEOUT);
+        if let Some(application) = &self.application.app {
+            return change_application(global, &client, application, "resumed", resume);
+        }
         let Some(name) = &self.workload else {
             let resumed_workloads = resume_all(&client)?;
             return global.output().print(&json!({ "resumed": resumed_workloads }), || {
                 format!("resumed timers and message delivery for {} workload(s)\n", resumed_workloads.len())
             });
         };
-        let response = client.request(&RESUME, name, &(), &(), LONG_TIMEOUT)?;
+        let response = resume(name)?;
         let links = GatewayLinks::read(&client, name);
         global.output().print(&response.json, || match links.is_gateway {
             true => format!("{name} is a gateway, and has no timers or messages to resume\n"),
             false => format!("resumed timers and message delivery for {name}\n"),
         })?;
-        links.note_unchanged_targets();
+        links.suggest_application(name);
         Ok(())
     }
+}
+
+/// Pauses or resumes the workloads of an application.
+fn change_application<T>(
+    global: &Global,
+    client: &Client,
+    application: &str,
+    past_tense: &str,
+    change: impl Fn(&str) -> Result<T, ClientError>,
+) -> anyhow::Result<()> {
+    let members = Members::read(client, application)?;
+    let targets = members.running_objects()?;
+    change_including_shared(&targets, |member| change(&member.name))?;
+    let names = Vec::from_iter(targets.iter().map(|member| &member.name));
+    global.output().print(&json!({ past_tense: names }), || {
+        format!("{past_tense} timers and message delivery for {}\n", format_names(targets))
+    })
 }
 
 /// Returns the names of the resumed workloads. A workload that cannot be resumed does not block the others.

@@ -1,5 +1,6 @@
 //! Backs up to a real S3 server, and restores from it.
 
+mod application;
 mod faults;
 mod gate;
 mod proxy;

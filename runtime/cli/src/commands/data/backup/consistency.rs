@@ -14,6 +14,7 @@ use shardloom_api::operations::{COMMIT, OperationType, StartOperation, StoredBac
 use shardloom_api::{Code, restore};
 use shardloom_protocol::digest::Digest;
 
+use super::row_filter::WorkloadSelection;
 use crate::client::{Client, LONG_TIMEOUT, SHORT_TIMEOUT};
 use crate::operation_client;
 use crate::shard_work::with_retry;
@@ -51,10 +52,14 @@ impl<'a> ConsistencyGuard<'a> {
         };
         let result = repeat_during(RENEWAL_INTERVAL, renew, work);
         if result.is_err() {
-            // This only records the failure. If it fails too, the operation expires.
-            let _ = operation_client::abort(self.client, self.operation);
+            self.abort();
         }
         result
+    }
+
+    /// Records that the attempt has failed. If that fails too, the operation expires.
+    pub(super) fn abort(&self) {
+        let _ = operation_client::abort(self.client, self.operation);
     }
 
     /// Fails if it is pointless to read more shards.
@@ -89,11 +94,18 @@ impl Drop for ConsistencyGuard<'_> {
     }
 }
 
-/// Returns a digest of the cluster's ID and its history of deletions and restores.
-pub(super) fn generation(client: &Client, cluster: &str) -> anyhow::Result<Digest> {
+/// Returns a digest of the cluster's ID, its history of deletions and restores, and the selected workloads.
+pub(super) fn generation(
+    client: &Client,
+    cluster: &str,
+    selection: WorkloadSelection<'_>,
+) -> anyhow::Result<Digest> {
     let last_restore = client.read(&restore::SHOW)?.value.ended;
     let generation = StateGeneration { deletions: client.read(&DELETIONS)?.value, last_restore };
-    let identity = serde_json::to_vec(&(cluster, generation))?;
+    let mut identity = serde_json::to_vec(&(cluster, generation))?;
+    if let Some(names) = selection {
+        identity.extend(serde_json::to_vec(names)?);
+    }
     Ok(Digest(Sha256::digest(identity).into()))
 }
 

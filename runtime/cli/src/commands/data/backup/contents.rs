@@ -12,6 +12,7 @@ use shardloom_backup::dir::ShardReader;
 use shardloom_protocol::shard_file::{ShardFileHeader, StateRow};
 use ureq::http::StatusCode;
 
+use super::row_filter::{RowFilter, WorkloadSelection, is_selected};
 use crate::client::{Client, ClientError, OutgoingRequest};
 use crate::shard_work::{PART_IDLE_TIMEOUT, with_retry};
 
@@ -81,10 +82,13 @@ pub(crate) fn fold_rows<T: Default>(
 pub(crate) fn read(
     client: &Client,
     shard: u32,
+    selection: WorkloadSelection<'_>,
     output: &mut impl Write,
 ) -> anyhow::Result<(ShardFileHeader, ShardSummary)> {
     let mut contents = ShardSummary::default();
-    let header = read_rows(client, shard, output, |row| contents.add(&row))?;
+    let on_row =
+        |row: StateRow| if is_selected(selection, row.split_key()?.0) { contents.add(&row) } else { Ok(()) };
+    let header = read_rows(client, shard, &mut RowFilter::new(output, selection), on_row)?;
     Ok((header, contents))
 }
 
@@ -92,10 +96,13 @@ pub(crate) fn read(
 pub(crate) fn download_if_changed(
     client: &Client,
     shard: u32,
+    selection: WorkloadSelection<'_>,
     known_etag: Option<&str>,
 ) -> anyhow::Result<Option<ShardDownload>> {
     let mut file = tempfile::tempfile().with_context(scratch::write_error)?;
-    match read_changed_rows(client, shard, known_etag, &mut file, |_| Ok(())) {
+    let result =
+        read_changed_rows(client, shard, known_etag, &mut RowFilter::new(&mut file, selection), |_| Ok(()));
+    match result {
         Err(error) if matches!(error.downcast_ref(), Some(ClientError::Write(_))) => {
             Err(error.context(scratch::write_error()))
         }

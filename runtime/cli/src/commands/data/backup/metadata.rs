@@ -28,8 +28,10 @@ pub(super) fn save(
 ) -> anyhow::Result<()> {
     names.extend(overrides.clone());
     manifest.secrets = secret_names(client, names.keys())?;
-    add_weigher(client, manifest)?;
-    manifest.settings = settings(client)?;
+    if manifest.application.is_none() {
+        add_weigher(client, manifest)?;
+        manifest.settings = settings(client)?;
+    }
 
     let mut intended = manifest.clone();
     intended.add_workloads(names.clone());

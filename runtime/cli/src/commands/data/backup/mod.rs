@@ -4,6 +4,7 @@ mod consistency;
 pub(super) mod contents;
 pub(super) mod conversion_plan;
 mod metadata;
+mod row_filter;
 pub(super) mod target;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use shardloom_api::operations::{AdminOperation, StoredBackup};
 use shardloom_api::shards::{SHARDS, ShardQuery, ShardState};
 use shardloom_api::status::STATUS;
+use shardloom_backup::bucket::catalog;
 use shardloom_backup::bucket::client::Bucket;
 use shardloom_backup::bucket::prune::{PruneJob, Retention};
 use shardloom_backup::bucket::upload::{BackupMode, BucketUpload};
@@ -29,8 +31,10 @@ use shardloom_protocol::saved::SavedWorkloadState;
 use self::consistency::ConsistencyGuard;
 use self::conversion_plan::ConversionPlan;
 use self::metadata::workload_metadata;
+use self::row_filter::{WorkloadSelection, is_selected};
 use self::target::{BackupTarget, FULL_OPTION};
 use super::buckets::{self, ABANDONED_AFTER, RetentionFlags};
+use crate::application_members::{ApplicationFlag, Members};
 use crate::client::{Client, SHORT_TIMEOUT};
 use crate::global::Global;
 use crate::{bars, operation_client, output, progress};
@@ -40,15 +44,35 @@ const ATTEMPTS_MAX: usize = 5;
 
 /// The option that an operation records for [`Coverage::AvailableShards`].
 const PARTIAL_OPTION: &str = "--partial";
+/// The start of the option that an operation records for the backup of an application.
+const APPLICATION_OPTION: &str = "--app=";
 
 /// The shards that a backup must contain.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Coverage {
+enum Coverage {
     AllShards,
     AvailableShards,
 }
 
-/// Back up a running cluster to a directory or an S3 bucket.
+/// The data that a backup must contain.
+#[derive(Clone, Copy)]
+pub(crate) struct BackupScope<'a> {
+    coverage: Coverage,
+    /// Limits the backup to the workloads of this application.
+    application: Option<&'a str>,
+}
+
+impl BackupScope<'_> {
+    pub(crate) const CLUSTER: BackupScope<'static> =
+        BackupScope { coverage: Coverage::AllShards, application: None };
+
+    /// Returns the workloads that the application has now, or `None` for all workloads.
+    fn read_selection(self, client: &Client) -> anyhow::Result<Option<BTreeSet<String>>> {
+        self.application.map(|name| Ok(Members::read(client, name)?.names())).transpose()
+    }
+}
+
+/// Back up a cluster or an application to a directory or a bucket.
 ///
 /// Each shard is saved as a point-in-time snapshot that includes every write acknowledged before the backup
 /// started. Shards are saved one after another, so the snapshots of different shards are from different
@@ -58,6 +82,9 @@ pub(crate) enum Coverage {
 /// versions, earlier versions available for rollback, canaries, required labels, cluster settings and the
 /// weigher. It does not contain nodes, certificates, secrets, tokens, the audit log or cluster events. These
 /// all belong to the original cluster.
+///
+/// With `--app`, the backup contains only the current and former workloads of that application, and no
+/// cluster settings. In a bucket, it needs a prefix of its own.
 ///
 /// Configuration and state may contain secrets, so the backup directory is readable only by the user who owns
 /// it.
@@ -69,10 +96,13 @@ pub(crate) enum Coverage {
 #[derive(Args)]
 #[command(after_help = "Examples:
   shardloom backup ./backup-monday
+  shardloom backup ./tracker-monday --app tracker
   shardloom backup s3://acme-backups/production --keep 14")]
 pub struct Backup {
     /// A directory that is empty or does not exist, or `s3://BUCKET/PREFIX`.
     destination: PathBuf,
+    #[command(flatten)]
+    application: ApplicationFlag,
     /// Upload everything, and reuse no data of earlier backups in the bucket.
     #[arg(long)]
     full: bool,
@@ -101,9 +131,12 @@ impl Backup {
         workload_metadata(&client)?;
         let mode = if self.full { BackupMode::Full } else { BackupMode::Incremental };
         let coverage = if self.partial { Coverage::AvailableShards } else { Coverage::AllShards };
+        let scope = BackupScope { coverage, application: self.application.app.as_deref() };
+        // A mistyped name must not leave a directory behind.
+        scope.read_selection(&client)?;
         match bucket {
-            Some(bucket) => write_to_bucket(global, &client, &bucket, mode, coverage, retention),
-            None => write_to_directory(global, &client, &BackupDir::create(&self.destination)?, coverage),
+            Some(bucket) => write_to_bucket(global, &client, &bucket, mode, scope, retention),
+            None => write_to_directory(global, &client, &BackupDir::create(&self.destination)?, scope),
         }
     }
 }
@@ -112,13 +145,13 @@ fn write_to_directory(
     global: &Global,
     client: &Client,
     directory: &BackupDir,
-    coverage: Coverage,
+    scope: BackupScope<'_>,
 ) -> anyhow::Result<()> {
-    let manifest = write_backup(client, directory, coverage, &BTreeMap::new())
+    let manifest = write_backup(client, directory, scope, &BTreeMap::new())
         .context("the backup failed; repeat it with a new or empty directory. Cause")?;
     let (reply, text) = describe(directory, &manifest);
     global.output().print(&reply, || text)?;
-    check_components(&manifest, coverage)
+    check_components(&manifest, scope.coverage)
 }
 
 /// Fails after a backup that has all data but lacks a deployed component, unless `--partial` allows that.
@@ -135,11 +168,14 @@ fn write_to_bucket(
     client: &Client,
     bucket: &Bucket,
     mode: BackupMode,
-    coverage: Coverage,
+    scope: BackupScope<'_>,
     retention: Retention,
 ) -> anyhow::Result<()> {
+    if let Some(application) = scope.application {
+        catalog::ensure_only_application(bucket, application)?;
+    }
     let upload = BucketUpload::start(bucket, mode)?;
-    let manifest = write_backup(client, &upload, coverage, &BTreeMap::new())?;
+    let manifest = write_backup(client, &upload, scope, &BTreeMap::new())?;
     let (mut reply, mut text) = describe(&upload, &manifest);
     let (id, reused) = (upload.id(), upload.shards_reused());
     reply["id"] = json!(id);
@@ -156,14 +192,14 @@ fn write_to_bucket(
     }
     global.output().print(&reply, || text)?;
     pruned.context("the backup is complete, but pruning failed")?;
-    check_components(&manifest, coverage)
+    check_components(&manifest, scope.coverage)
 }
 
 /// Returns the result of a backup as JSON and as text.
 fn describe(target: &dyn BackupTarget, manifest: &BackupManifest) -> (Value, String) {
     let (location, rows) = (target.location().display().to_string(), manifest.rows());
     let (shards, workloads, bytes) = (manifest.shard_count, manifest.workloads.len(), manifest.bytes());
-    let reply = json!({
+    let mut reply = json!({
         "directory": location,
         "cluster_id": manifest.cluster,
         "shards": shards,
@@ -179,6 +215,12 @@ fn describe(target: &dyn BackupTarget, manifest: &BackupManifest) -> (Value, Str
         "backup written to {location}: {saved} shard(s) with {rows} row(s) and {workloads} workload(s), \
          {bytes} bytes"
     );
+    if let Some(application) = &manifest.application {
+        let names = Vec::from_iter(manifest.names().into_keys());
+        text += &format!("\nit holds only the application {application}: {}", names.join(", "));
+        reply["application"] = json!(application);
+        reply["names"] = json!(names);
+    }
     if manifest.is_partial() {
         text += &format!("\nthe backup is {}", describe_partial(&manifest.missing_shards));
     }
@@ -204,12 +246,14 @@ pub(crate) fn resume(
 ) -> anyhow::Result<()> {
     let is_partial = operation.options.iter().any(|option| option == PARTIAL_OPTION);
     let coverage = if is_partial { Coverage::AvailableShards } else { Coverage::AllShards };
+    let application = operation.options.iter().find_map(|option| option.strip_prefix(APPLICATION_OPTION));
+    let scope = BackupScope { coverage, application };
     if let Some(url) = BucketUrl::detect(path)? {
         let bucket = buckets::open(&url)?;
         let is_full = operation.options.iter().any(|option| option == FULL_OPTION);
         let mode = if is_full { BackupMode::Full } else { BackupMode::Incremental };
         operation_client::abort(client, operation.summary.id)?;
-        return write_to_bucket(global, client, &bucket, mode, coverage, Retention::default());
+        return write_to_bucket(global, client, &bucket, mode, scope, Retention::default());
     }
     let (directory, display_path) = (BackupDir::lock(path)?, path.display());
     ensure!(
@@ -231,7 +275,7 @@ pub(crate) fn resume(
         operation_client::lost_directory_advice(operation)
     );
     operation_client::abort(client, operation.summary.id)?;
-    write_to_directory(global, client, &directory, coverage)
+    write_to_directory(global, client, &directory, scope)
 }
 
 /// Writes a backup. The entries in `overrides` replace the cluster's metadata for those workloads.
@@ -241,22 +285,32 @@ pub(crate) fn resume(
 pub(crate) fn write_backup(
     client: &Client,
     target: &dyn BackupTarget,
-    coverage: Coverage,
+    scope: BackupScope<'_>,
     overrides: &BTreeMap<String, SavedWorkloadState>,
 ) -> anyhow::Result<BackupManifest> {
     let mut options = target.options();
-    options.extend((coverage == Coverage::AvailableShards).then(|| PARTIAL_OPTION.to_owned()));
+    options.extend((scope.coverage == Coverage::AvailableShards).then(|| PARTIAL_OPTION.to_owned()));
+    options.extend(scope.application.map(|name| format!("{APPLICATION_OPTION}{name}")));
     for _ in 0..ATTEMPTS_MAX {
         let guard = ConsistencyGuard::start(client, &target.location(), options.clone())?;
         let stored = guard.renew_during(|| {
-            let mut manifest = save_shards(client, target, coverage, &guard)?;
+            let selection = scope.read_selection(client)?;
+            let mut manifest = save_shards(client, target, scope.coverage, selection.as_ref(), &guard)?;
+            manifest.application = scope.application.map(str::to_owned);
             manifest.finished_at_unix_ms = Some(shardloom_api::calendar::now_unix_ms());
             // Read the metadata after the shards: a component must be able to read state written by earlier
             // versions, but not by later ones.
-            let names = workload_metadata(client)?;
+            let mut names = workload_metadata(client)?;
             if !guard.is_intact()? {
                 return Ok(None);
             }
+            // The gateway's new version would call a workload whose rows were skipped.
+            if scope.read_selection(client)? != selection {
+                guard.abort();
+                return Ok(None);
+            }
+            names.retain(|name, _| is_selected(selection.as_ref(), name));
+            manifest.fences.workloads.retain(|name, _| is_selected(selection.as_ref(), name));
             if !manifest.fences.is_empty() {
                 manifest.fences.retain_held(&client.read(&STATUS)?.value.fences);
             }
@@ -266,7 +320,8 @@ pub(crate) fn write_backup(
             Ok(Some(manifest))
         })?;
         if let Some(manifest) = stored {
-            if let Err(error) = guard.commit(&StoredBackup { partial: manifest.is_partial() }) {
+            let partial = manifest.is_partial() || scope.application.is_some();
+            if let Err(error) = guard.commit(&StoredBackup { partial }) {
                 output::print_stderr(format!(
                     "shardloom: warning: the backup is stored, but the cluster does not know that: {error:#}"
                 ));
@@ -274,8 +329,8 @@ pub(crate) fn write_backup(
             return Ok(manifest);
         }
         bars::print_above(
-            "shardloom: state was deleted or restored, a shard function was replaced, or the backup expired: \
-             starting over"
+            "shardloom: state was deleted or restored, a shard function was replaced, the application changed, \
+             or the backup expired: starting over"
                 .into(),
         );
     }
@@ -290,6 +345,7 @@ fn save_shards(
     client: &Client,
     target: &dyn BackupTarget,
     coverage: Coverage,
+    selection: WorkloadSelection<'_>,
     guard: &ConsistencyGuard<'_>,
 ) -> anyhow::Result<BackupManifest> {
     let status = client.read(&STATUS)?.value;
@@ -298,7 +354,7 @@ fn save_shards(
     let mut manifest = BackupManifest::new(status.cluster_id, status.shard_count, now);
     manifest.fences = status.fences;
     // The guard detects any later change of the generation.
-    target.start_attempt(consistency::generation(client, &manifest.cluster)?);
+    target.start_attempt(consistency::generation(client, &manifest.cluster, selection)?);
     if coverage == Coverage::AllShards && status.shards.unavailable > 0 {
         output::print_stderr(format!(
             "shardloom: waiting for {} unavailable shard(s); to save only the others, use --partial",
@@ -309,7 +365,7 @@ fn save_shards(
         Coverage::AllShards => BTreeSet::new(),
         Coverage::AvailableShards => unavailable_shards(client)?,
     };
-    let save_if_available = |shard| match target.save_shard(client, shard) {
+    let save_if_available = |shard| match target.save_shard(client, shard, selection) {
         // The read itself may have discovered damage.
         Err(error) if unavailable_shards(client).is_ok_and(|shards| shards.contains(&shard)) => {
             match coverage {

@@ -12,6 +12,7 @@ use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader};
 use shardloom_sharding::ids::{Epoch, Position, ShardId, Tail};
 
 use super::contents;
+use super::row_filter::WorkloadSelection;
 use crate::client::Client;
 use crate::shard_work::with_retry;
 
@@ -33,11 +34,16 @@ pub(crate) trait BackupTarget: Sync {
         None
     }
 
-    /// Starts a pass over all shards. `generation` identifies the cluster and its history of deletions and
-    /// restores.
+    /// Starts a pass over all shards. `generation` identifies the cluster, its history of deletions and
+    /// restores, and the selected workloads.
     fn start_attempt(&self, _generation: Digest) {}
 
-    fn save_shard(&self, client: &Client, shard: u32) -> anyhow::Result<ShardEntry>;
+    fn save_shard(
+        &self,
+        client: &Client,
+        shard: u32,
+        selection: WorkloadSelection<'_>,
+    ) -> anyhow::Result<ShardEntry>;
 
     /// Saves a file without rows in place of an unavailable shard.
     fn save_empty_shard(&self, shard: u32) -> anyhow::Result<ShardEntry>;
@@ -56,9 +62,14 @@ impl BackupTarget for BackupDir {
         self.path().to_owned()
     }
 
-    fn save_shard(&self, client: &Client, shard: u32) -> anyhow::Result<ShardEntry> {
+    fn save_shard(
+        &self,
+        client: &Client,
+        shard: u32,
+        selection: WorkloadSelection<'_>,
+    ) -> anyhow::Result<ShardEntry> {
         let (file, (header, contents)) = with_retry(&format!("shard {shard}"), || {
-            self.write(BackupDir::shard_file(shard), |file| contents::read(client, shard, file))
+            self.write(BackupDir::shard_file(shard), |file| contents::read(client, shard, selection, file))
         })?;
         let (stamp, position) = (header.tail.stamp.0, header.tail.position.0);
         Ok(ShardEntry { shard, file, rows: contents.rows, stamp, position, etag: None })
@@ -100,10 +111,17 @@ impl BackupTarget for BucketUpload<'_> {
         BucketUpload::start_attempt(self, generation);
     }
 
-    fn save_shard(&self, client: &Client, shard: u32) -> anyhow::Result<ShardEntry> {
+    fn save_shard(
+        &self,
+        client: &Client,
+        shard: u32,
+        selection: WorkloadSelection<'_>,
+    ) -> anyhow::Result<ShardEntry> {
         // The shard goes through a file, because the node aborts a read that waits for a slow bucket.
         BucketUpload::save_shard(self, shard, |known_etag| {
-            with_retry(&format!("shard {shard}"), || contents::download_if_changed(client, shard, known_etag))
+            with_retry(&format!("shard {shard}"), || {
+                contents::download_if_changed(client, shard, selection, known_etag)
+            })
         })
     }
 

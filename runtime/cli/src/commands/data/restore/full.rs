@@ -175,7 +175,7 @@ impl RestoreJob<'_> {
             format!(
                 "workload {name} is already deployed in this cluster, {but}. A full restore never \
                  overwrites data. Restore into a new cluster, or replace one workload and its state with \
-                 --workload NAME"
+                 --workload NAME, or an application with --app NAME"
             )
         };
         if let Some((name, _)) =

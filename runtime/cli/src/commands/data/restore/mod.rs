@@ -29,6 +29,7 @@ use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use super::backup::describe_partial;
+use crate::application_members::{ApplicationFlag, Member, Members};
 use crate::client::Client;
 use crate::commands::durable_objects;
 use crate::global::Global;
@@ -54,10 +55,10 @@ use steps::VerifiedBackup;
 /// Object-scoped workloads can be restored into a cluster with another number of shards, or under another
 /// shard function. This needs temporary space in `TMPDIR` of about the backup's size.
 ///
-/// `--workload` replaces the state and versions of one workload, and `--key` replaces the state of one
-/// object. The rest of the cluster keeps serving. Writes made to that workload or object since the backup are
-/// lost, so take a new backup first. The workload keeps its old state until the new one is complete, and
-/// keeps its access rules in addition to those in the backup.
+/// `--workload` replaces the state and versions of one workload, `--app` those of all workloads that an
+/// application has in the backup, and `--key` the state of one object. The rest of the cluster keeps serving.
+/// Writes made to them since the backup are lost, so take a new backup first. A workload keeps its old state
+/// until the new one is complete, and keeps its access rules in addition to those in the backup.
 ///
 /// Without a backup, `--at`, `--before-version` or `--point` rewinds the values, database and timers of one
 /// object. The command prints the restore point that undoes the rewind.
@@ -65,6 +66,7 @@ use steps::VerifiedBackup;
 #[command(after_help = "Examples:
   shardloom restore ./backup-monday
   shardloom restore s3://acme-backups/production
+  shardloom restore ./backup-monday --app tracker
   shardloom restore ./backup-monday --workload carts
   shardloom restore ./backup-monday --workload carts --key customer-7
   shardloom restore --workload carts --key customer-7 --at 10m --as customer-7-copy
@@ -81,10 +83,12 @@ pub struct Restore {
     #[arg(conflicts_with_all = ["backup", "point", "before_version"])]
     directory: Option<PathBuf>,
     /// Restore only this workload, replacing its current state. Can be repeated.
-    #[arg(long, value_name = "NAME")]
+    #[arg(long, value_name = "NAME", conflicts_with = "app")]
     workload: Vec<String>,
+    #[command(flatten)]
+    application: ApplicationFlag,
     /// Restore only the object with this key, including its values, timers, messages and idempotency records.
-    #[arg(long, requires = "workload")]
+    #[arg(long, requires = "workload", conflicts_with = "app")]
     key: Option<String>,
     #[command(flatten)]
     past: PastFlags,
@@ -117,7 +121,7 @@ pub struct Restore {
     #[arg(long)]
     allow_partial: bool,
     /// Abort an interrupted restore, delete the data it restored, and release its locks.
-    #[arg(long, conflicts_with_all = ["directory", "past", "no_deploy", "workload", "shard_function"])]
+    #[arg(long, conflicts_with_all = ["directory", "past", "no_deploy", "workload", "app", "shard_function"])]
     abort: bool,
 }
 
@@ -162,7 +166,7 @@ impl Restore {
 
     /// Runs the command. It changes no workload that has changed since `known_operations` was read.
     pub(crate) fn run_since(
-        self,
+        mut self,
         global: &Global,
         client: &Client,
         known_operations: &OperationList,
@@ -180,8 +184,8 @@ impl Restore {
             key,
             unix_ms: self.past.unix_ms(),
         });
-        let mut backup =
-            VerifiedBackup::open_part(path, (!self.workload.is_empty()).then_some(&cluster), object)?;
+        let is_whole = self.workload.is_empty() && self.application.app.is_none();
+        let mut backup = VerifiedBackup::open_part(path, (!is_whole).then_some(&cluster), object)?;
         ensure!(
             !backup.manifest.is_partial() || self.allow_partial,
             "the backup is {}; nothing was changed. To restore it without their state, add --allow-partial",
@@ -192,6 +196,16 @@ impl Restore {
         }
         let invocation = operation_client::invocation(known_operations, &backup.location, options);
         let mut names = backup.names();
+        if let Some(application) = &self.application.app {
+            let is_own_backup = backup.manifest.application.as_ref() == Some(application);
+            let members = Members::in_backup(client, application, &names, is_own_backup)?;
+            let sharing = Vec::from_iter(members.list.iter().filter_map(Member::describe_sharing));
+            if !sharing.is_empty() {
+                let risk = format!("{}. The restore replaces that data too.", sharing.join(". "));
+                require_consent(self.yes, &risk)?;
+            }
+            self.workload = members.names().into_iter().collect();
+        }
         if self.no_deploy {
             for saved in names.values_mut() {
                 if let SavedWorkloadState::Deployed(workload) = saved {
@@ -303,10 +317,16 @@ impl Restore {
                 ));
             }
             for target in workload.spec.invoked_workloads().filter(|target| !names.contains_key(*target)) {
-                output::print_stderr(format!(
-                    "shardloom: warning: {name} is a gateway, and has no data. To restore the objects of \
-                     {target}, add --workload {target}"
-                ));
+                output::print_stderr(match self.application.app {
+                    Some(_) => format!(
+                        "shardloom: warning: {target} is not restored, because it is not part of {name} in this \
+                         backup"
+                    ),
+                    None => format!(
+                        "shardloom: warning: {name} is a gateway, and has no data. To restore the objects of \
+                         {target}, add --workload {target}, or use --app {name}"
+                    ),
+                });
             }
         }
         for name in reshard::changed_functions(client, &names)? {
@@ -317,7 +337,8 @@ impl Restore {
         }
         self.confirm(&format!("The state{versions} of {name_list}"), backup, &status)?;
         let rows = partial::restore(client, backup, &names, invocation)?;
-        let follow_up = backup.follow_up(client, &names);
+        let mut follow_up = backup.follow_up(client, &names);
+        follow_up.application.clone_from(&self.application.app);
         let reply = json!({
             "directory": backup.location.display().to_string(),
             "from_cluster_id": backup.manifest.cluster,
@@ -346,6 +367,9 @@ impl Restore {
              backup, or add --yes if you accept that the writes in between will be lost"
         );
         let partial = if manifest.is_partial() { ", including that on the shards that it lacks" } else { "" };
+        // A gateway has no state, and cannot be fenced.
+        let mut writers =
+            self.workload.iter().filter(|name| self.application.app.as_ref() != Some(name)).peekable();
         let loss = if manifest.cluster != status.cluster_id {
             format!(
                 "It is from another cluster (ID: {}). The replaced state will be lost{partial}",
@@ -353,7 +377,9 @@ impl Restore {
             )
         } else if manifest.is_partial() {
             "All later changes, and the state on the shards that it lacks, will be lost".to_owned()
-        } else if self.workload.iter().all(|name| status.fences.has_held_since(&manifest.fences, name)) {
+        } else if writers.peek().is_some()
+            && writers.all(|name| status.fences.has_held_since(&manifest.fences, name))
+        {
             "Writes have been fenced since then, so this discards only changes by operators".to_owned()
         } else {
             "Any later changes, including pending messages, will be lost".to_owned()

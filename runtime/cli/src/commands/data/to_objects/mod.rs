@@ -138,7 +138,7 @@ impl ToObjects {
         operation_client::announce(operation);
         if directory.is_unfinished() {
             let deployed_names = BTreeMap::from([(name.clone(), SavedWorkloadState::Deployed(plan.kept))]);
-            backup::write_backup(client, &directory, backup::Coverage::AllShards, &deployed_names)
+            backup::write_backup(client, &directory, backup::BackupScope::CLUSTER, &deployed_names)
                 .map_err(|error| self.explain_failure(client, operation, error))?;
         }
         let backup = VerifiedBackup::open(&self.directory, None);
