@@ -5,7 +5,7 @@
 import { randomOf } from "../random.js";
 
 export const LOCALES = "en-US en-GB en-IN de-DE de-AT fr-FR fr-CA es-ES pt-BR it nl pl cs sv tr ru ar-EG he hi th ja ko zh-CN zh-TW".split(" ");
-const ZONES = ["UTC", ...Intl.supportedValuesOf("timeZone")];
+const ZONES = ["UTC", ...globalThis.Intl.supportedValuesOf("timeZone")];
 
 const WIDTHS = ["long", "short", "narrow"];
 const PADDINGS = ["numeric", "2-digit"];

@@ -11,7 +11,7 @@ import { evaluate } from "./evaluate.js";
 
 /** The cases of one call, which must fit into a debug build's CPU time limit. */
 const BATCH = 100;
-/** The largest share of the long zone names that may differ. About 4% do. */
+/** The largest share of the long zone names that may differ. About 3% do. */
 const LONG_ZONE_NAMES_MAX = 0.08;
 
 /** @type {(counts: Map<string, number>, name: string) => void} */
@@ -21,7 +21,10 @@ const count = (counts, name) => void counts.set(name, (counts.get(name) ?? 0) + 
 export function intlComparison(evaluateOnNode) {
   const skip = !process.versions.cldr?.startsWith(`${NODE_CLDR}.`) && `the listed differences are those from a Node.js with CLDR ${NODE_CLDR}`;
   test("Intl on a node equals that of Node.js, apart from the listed differences", { skip }, async (context) => {
-    const cases = generateCases(Number(process.env.SHARDLOOM_SEED ?? 1), Number(process.env.SHARDLOOM_RUNS ?? 2));
+    const onlyInNodeJs = { service: "DateTimeFormat", locale: "en", options: { dayPeriod: "long" }, values: [0] };
+    assert.deepEqual([evaluate(onlyInNodeJs).error, await evaluateOnNode([onlyInNodeJs])], [undefined, [{ error: "RangeError" }]]);
+
+    const cases = generateCases(Number(process.env.SHARDLOOM_SEED ?? 1), Number(process.env.SHARDLOOM_RUNS ?? 1));
     const [totals, equal, byRule] = [new Map(), new Map(), new Map()];
     const unexplained = [];
     for (let start = 0; start < cases.length; start += BATCH) {

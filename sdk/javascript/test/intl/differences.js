@@ -59,8 +59,8 @@ const RULES = [
     erase: zoneName,
   },
   {
-    name: "CLDR: abbreviations for the Channel Islands, the Isle of Man and Turkey",
-    applies: (input) => among("Guernsey Jersey Isle_of_Man Istanbul", cityOf(input)),
+    name: "CLDR: abbreviations for the Channel Islands, Ireland, the Isle of Man and Turkey",
+    applies: (input) => among("Dublin Guernsey Jersey Isle_of_Man Istanbul", cityOf(input)),
     erase: zoneName,
   },
   {

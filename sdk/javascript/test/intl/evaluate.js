@@ -10,7 +10,8 @@ function run({ service, locale, options, values, method }) {
   const [first, second] = inputs;
   if (method === "localeCompare") return { text: String(first.localeCompare(second, locale, options)) };
   if (method !== undefined) return { text: (service === "DateTimeFormat" ? new Date(first) : first)[method](locale, options) };
-  const formatter = new (Reflect.get(Intl, service))(locale, options);
+  // In tests, a bare `Intl` would be the SDK's.
+  const formatter = new (Reflect.get(globalThis.Intl, service))(locale, options);
   const text = String((formatter.format ?? formatter.select ?? formatter.compare).apply(formatter, inputs));
   return { text, parts: formatter.formatToParts?.(...inputs), resolved: formatter.resolvedOptions() };
 }
