@@ -12,7 +12,7 @@ use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
 /// The Rust guests, which are the members of the `guests/` workspace.
-const RUST_GUESTS: [&str; 32] = [
+const RUST_GUESTS: [&str; 33] = [
     "bank",
     "by-busy-time",
     "by-range",
@@ -30,6 +30,7 @@ const RUST_GUESTS: [&str; 32] = [
     "impure-shard-function",
     "kv",
     "kv-wasi",
+    "linked",
     "live",
     "log",
     "needs-clock",

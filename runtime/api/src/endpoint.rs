@@ -52,11 +52,13 @@ pub enum EndpointScope {
     Shared,
 }
 
-/// The path prefix of all endpoints for a single workload.
-const WORKLOAD_PATH_PREFIX: &str = "/v1/workloads/{name}";
-
+/// Returns whether the path names a workload. An application has the name of its gateway.
 const fn is_workload_path(path: &str) -> bool {
-    let (path, prefix) = (path.as_bytes(), WORKLOAD_PATH_PREFIX.as_bytes());
+    starts_with(path, "/v1/workloads/{name}") || starts_with(path, "/v1/applications/{name}")
+}
+
+const fn starts_with(path: &str, prefix: &str) -> bool {
+    let (path, prefix) = (path.as_bytes(), prefix.as_bytes());
     let mut offset = 0;
     while offset < prefix.len() {
         if offset == path.len() || path[offset] != prefix[offset] {

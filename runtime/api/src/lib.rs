@@ -16,12 +16,14 @@
 //! - [`entry_time`]: timestamps of Raft log entries; [`calendar`]: formatting of wall-clock times.
 //! - [`string_enum`]: string-valued enums; [`text`]: decoding and escaping of untrusted text.
 //! - [`manifest`]: the body of a deploy; [`spec_fields`]: the workload spec as stored in deploys and backups.
-//! - By topic: [`access`], [`audit`], [`backup`], [`calls`], [`certificates`], [`components`], [`events`],
-//!   [`health`], [`load`], [`logs`], [`messages`], [`moves`], [`nodes`], [`operations`], [`location`],
-//!   [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`], [`sql`], [`status`],
-//!   [`timers`], [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workflows`], [`workloads`].
+//! - By topic: [`access`], [`applications`], [`audit`], [`backup`], [`calls`], [`certificates`],
+//!   [`components`], [`events`], [`health`], [`load`], [`logs`], [`messages`], [`moves`], [`nodes`],
+//!   [`operations`], [`location`], [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`],
+//!   [`sql`], [`status`], [`timers`], [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workflows`],
+//!   [`workloads`].
 
 pub mod access;
+pub mod applications;
 pub mod audit;
 pub mod backup;
 pub mod calendar;

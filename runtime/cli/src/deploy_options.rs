@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, bail};
 use clap::Args;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 use serde_json::{Value, json};
 use shardloom_api::manifest::{InheritedField, Manifest};
 use shardloom_protocol::admission::{AuthMode, HostName, KeyLimit};
@@ -143,11 +143,25 @@ pub(crate) struct DeployOptions {
     pub(crate) origins: Vec<Origin>,
     /// Allow access to an external server or another workload. Can be repeated.
     ///
-    /// `http:HOST` and `http:HOST:PORT` allow outgoing HTTP requests. `call:WORKLOAD` allows sending messages
-    /// to a workload, and `ask:WORKLOAD` allows querying it. `invoke:WORKLOAD` allows a gateway to call it.
+    /// `http:HOST` allows outgoing HTTP requests to one host, `http:*.DOMAIN` to a domain's public
+    /// subdomains, and `http:public` to all public hosts. Each can end in `:PORT`. `call:WORKLOAD` allows
+    /// sending messages to a workload, and `ask:WORKLOAD` allows querying it. `invoke:WORKLOAD` allows a
+    /// gateway to call it.
     #[arg(long = "grant", value_name = "http:HOST|call:WORKLOAD|ask:WORKLOAD|invoke:WORKLOAD")]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) grants: Vec<Grant>,
+    /// Map a workload name that the code uses to a deployed workload. Can be repeated.
+    ///
+    /// A name without a link refers to a workload of the same environment. A link is the only way to reach
+    /// another one, as in `billing=billing@sandbox`. The workload also needs a grant for the link's target.
+    #[arg(long = "link", value_name = "NAME=WORKLOAD", value_parser = parse_link)]
+    #[serde(rename = "links", skip_deserializing, skip_serializing_if = "is_unset")]
+    #[serde(serialize_with = "serialize_links")]
+    pub(crate) links_flag: Vec<(String, String)>,
+    /// `--link` as read from the file, or after a merge.
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(crate) links: BTreeMap<String, String>,
     /// Whether the component may have imports that the runtime does not provide.
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
@@ -164,6 +178,15 @@ pub(crate) struct DeployOptions {
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) shard_function: Option<PathBuf>,
+}
+
+fn parse_link(text: &str) -> Result<(String, String), &'static str> {
+    let (name, workload) = text.split_once('=').ok_or("expected NAME=WORKLOAD")?;
+    Ok((name.to_owned(), workload.to_owned()))
+}
+
+fn serialize_links<S: Serializer>(links: &[(String, String)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(links.iter().cloned())
 }
 
 /// Returns whether an option has its default value.
@@ -235,14 +258,16 @@ mod tests {
 
     #[test]
     fn flags_extend_lists_and_replace_values() {
-        let file = "callers = 'token'\nhost_only = ['a']\ntimeout = '1s'\nallow_missing_imports = true";
+        let file = "callers = 'token'\nhost_only = ['a']\ntimeout = '1s'\nallow_missing_imports = true\n\
+                    links = { a = 'a@x', b = 'b@x' }";
         let file: DeployOptions = toml::from_str(file).unwrap();
-        let line = ["deploy", "--callers", "open", "--host-only", "b"];
+        let line = ["deploy", "--callers", "open", "--host-only", "b", "--link", "b=c"];
         let flags = DeployOptions::augment_args(Command::new("deploy")).get_matches_from(line);
         let merged_options = file.merge(DeployOptions::from_arg_matches(&flags).unwrap()).unwrap();
         assert!(merged_options.allow_missing_imports);
         let host_only = ["a", "b"].map(str::to_owned).into();
-        let expected = WorkloadSpec { host_only, timeout_ms: Some(1_000), ..WorkloadSpec::default() };
+        let links = [("a", "a@x"), ("b", "c")].map(|(name, to)| (name.to_owned(), to.to_owned())).into();
+        let expected = WorkloadSpec { host_only, links, timeout_ms: Some(1_000), ..WorkloadSpec::default() };
         assert_eq!(merged_options.into_spec(Digest::default()).unwrap(), expected);
     }
 

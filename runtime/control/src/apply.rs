@@ -32,6 +32,8 @@ impl ControlState {
             movable_since: None,
             last_seen_index: None,
             invocation: Invocation::default(),
+            attribution,
+            canary_seed: None,
         };
         let outcome = match (&mut *state, &command) {
             (None, ControlCommand::Found(bootstrap)) => {
@@ -43,7 +45,7 @@ impl ControlState {
             (Some(state), command) => state.execute(command, &mut context),
         };
         if let (Some(state), Some((attribution, at_unix_ms)), Some((summary, digest))) =
-            (state, attribution, command.operation().audit_summary())
+            (state, context.attribution, command.operation().audit_summary())
         {
             state.audit.add(AuditEntry::new(index, attribution, at_unix_ms, summary, digest, &outcome));
         }

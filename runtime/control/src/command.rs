@@ -79,6 +79,8 @@ pub enum ControlCommand {
     ConfigureWeigher(ConfigureWeigher),
     // Level 11.
     SetFence(SetFence),
+    // Level 12.
+    ChangeRelease(Box<ChangeRelease>),
 }
 
 impl ControlCommand {
@@ -129,6 +131,7 @@ impl ControlCommand {
             ControlCommand::ReplaceFunction(step) => &**step,
             ControlCommand::ConfigureWeigher(operation) => operation,
             ControlCommand::SetFence(operation) => operation,
+            ControlCommand::ChangeRelease(operation) => &**operation,
         }
     }
 

@@ -8,7 +8,7 @@
 //! - [`ControlState`]: the replicated state, and the code that applies an entry.
 //! - [`level`]: format levels, which determine the formats that nodes can read. [`features`] lists the
 //!   level that introduced each feature.
-//! - The parts of the state: members ([`member`]), workloads ([`versions`]), [`exclusions`],
+//! - The parts of the state: members ([`member`]), workloads ([`versions`]), [`releases`], [`exclusions`],
 //!   [`certificates`], [`admin_operations`], [`restores`], [`settings`], and API [`access`].
 //! - Records for operators: [`events`], the [`audit`] log, and the [`history`] of each shard.
 
@@ -33,6 +33,7 @@ mod members;
 mod operation;
 pub mod operations;
 mod outcome;
+pub mod releases;
 pub mod restores;
 mod rotation;
 mod saved_workloads;

@@ -5,6 +5,7 @@ use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::Term;
 
 use crate::admin_operations::Invocation;
+use crate::author::Author;
 use crate::level::FormatLevel;
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::{ChangedShards, ControlState};
@@ -25,6 +26,10 @@ pub(crate) struct ApplyContext {
     pub(crate) last_seen_index: Option<u64>,
     /// If the entry starts an admin operation: its client's command line.
     pub(crate) invocation: Invocation,
+    /// If the entry is audited: its author, and its time in milliseconds since 1970.
+    pub(crate) attribution: Option<(Author, u64)>,
+    /// If the entry is a release: the name and number that give all its canaries the same shards.
+    pub(crate) canary_seed: Option<(String, u64)>,
 }
 
 /// An operation that the control log can apply.

@@ -176,4 +176,6 @@ pub enum ControlOutcome {
         /// Starts at 1 for each workload name.
         version: u64,
     },
+    /// The application now runs this release, on all shards or as a canary on some.
+    Released { release: u64 },
 }

@@ -27,6 +27,7 @@ use crate::history::{self, AbsenceReason, ProposalContext, ShardHistory};
 use crate::level::FormatLevel;
 use crate::member::{JoinRecords, Member};
 use crate::outcome::ControlRejection;
+use crate::releases::Applications;
 use crate::restores::Restores;
 use crate::secrets::Secrets;
 use crate::settings::Settings;
@@ -73,6 +74,8 @@ pub struct ControlState {
     // Workloads.
     /// Deployed workloads.
     pub workloads: BTreeMap<String, Workload>,
+    #[serde(skip)]
+    pub applications: Applications,
     /// The last version of each undeployed workload, so that version numbers are never reused.
     pub retired: BTreeMap<String, u64>,
     /// The workloads whose timers and incoming messages are paused.
@@ -167,6 +170,7 @@ impl ControlState {
             joined: JoinRecords::default(),
             certificates: Certificates::default(),
             workloads: BTreeMap::new(),
+            applications: Applications::new(),
             retired: BTreeMap::new(),
             paused: BTreeSet::new(),
             fences: Fences::default(),

@@ -53,6 +53,8 @@ pub(crate) enum Scenario {
     Bootstrap,
     /// A restore or conversion that dies with its directory leaves the old rows or the new ones
     Replacement,
+    /// Every node runs one whole release of an application, whichever command or node dies
+    Releases,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]

@@ -1,8 +1,8 @@
 //! Golden test for level 12: its commands and its snapshot sections.
 
 use shardloom_control::level::FormatLevel;
-use shardloom_control::operations::{RaiseLevel, RemoveWorkload};
-use shardloom_control::{ControlCommand, Labels, RestoreChange};
+use shardloom_control::operations::{ChangeRelease, RaiseLevel, ReleaseChange, RemoveWorkload};
+use shardloom_control::{Author, ControlCommand, Labels, RestoreChange};
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
@@ -32,6 +32,12 @@ fn level_12_encoding_is_stable() {
     let saved = SavedWorkloadState::undeployed(remains, StateScope::Object, rules.clone());
     let names = [("local".to_owned(), saved)].into();
     let begin = RestoreChange::BeginPartial { backup: Digest([7; 32]), names, undeployed_after: None };
+    let release = ChangeRelease {
+        application: "app".into(),
+        base: 0,
+        change: ReleaseChange::Deploy { workloads: [("app".into(), 0)].into(), commit: Some("1a2b3c4".into()) },
+        steps: vec![ControlCommand::deploy("app".into(), WorkloadSpec::new(Digest([2; 32])), 0, Labels::new())],
+    };
     let commands = vec![
         ("raise-level", ControlCommand::RaiseLevel(raise)),
         ("deploy-local", ControlCommand::deploy("local".into(), spec, 0, Labels::new())),
@@ -39,11 +45,13 @@ fn level_12_encoding_is_stable() {
         ("begin-staged", ControlCommand::Restore(Box::new(begin.clone()))),
         ("abort-staged", ControlCommand::Restore(Box::new(RestoreChange::GiveUp { restore }))),
         ("begin-staged-again", ControlCommand::Restore(Box::new(begin))),
+        ("deploy-release", ControlCommand::ChangeRelease(Box::new(release)).by(Author::Token("ci".into()))),
     ];
     let encodings = level_2::apply_and_encode(&mut state, commands);
     let control = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap().control.unwrap();
     assert_eq!(control.rules_left["local"], rules);
     assert_eq!(control.restores.last_aborted("local"), restore);
     assert_eq!(control.restores.staged().unwrap().number, restore + 2);
+    assert_eq!(control.applications["app"].current_release().unwrap().commit.as_deref(), Some("1a2b3c4"));
     assert_golden(LEVEL_12, &encodings);
 }

@@ -89,6 +89,9 @@ fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> 
     if control.level() >= LASTING_RULES {
         sections.insert("rules-left".to_owned(), postcard::to_stdvec(&control.rules_left)?);
     }
+    if !control.applications.is_empty() {
+        sections.insert("applications".to_owned(), postcard::to_stdvec(&control.applications)?);
+    }
     if control.level() >= STAGED_RESTORES {
         sections.insert("staged-restores".to_owned(), postcard::to_stdvec(&control.restores.staging)?);
     }
@@ -97,6 +100,7 @@ fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> 
 
 fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
     control.admin_operations = section(sections, "admin-operations")?;
+    control.applications = section(sections, "applications")?;
     control.backups = section(sections, "backups")?;
     control.fences = section(sections, "fences")?;
     control.last_backup_unix_ms = section(sections, "last-backup")?;

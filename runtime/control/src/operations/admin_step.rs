@@ -115,7 +115,7 @@ impl Operation for AdminStep {
         match self {
             AdminStep::Begin { first, .. } => first.operation().level().max(legacy::OPERATIONS),
             AdminStep::RestoreConverted { names, .. } => {
-                names.values().map(level::required_by_saved).fold(legacy::OPERATIONS, FormatLevel::max)
+                names.iter().map(level::required_by_saved).fold(legacy::OPERATIONS, FormatLevel::max)
             }
             AdminStep::CommitBackup { .. } => legacy::BACKUP_COMMITS,
             _ => legacy::OPERATIONS,

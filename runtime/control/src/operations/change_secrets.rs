@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use crate::level::FormatLevel;
+use crate::level::{self, FormatLevel};
 use crate::operation::{ApplyContext, AuditSummary, Operation, plain_summary};
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::secrets::SealedValue;
@@ -21,7 +21,8 @@ pub struct ChangeSecrets {
 
 impl Operation for ChangeSecrets {
     fn level(&self) -> FormatLevel {
-        if self.set.values().any(SealedValue::is_missing) { FormatLevel(12) } else { FormatLevel(8) }
+        let has_missing = self.set.values().any(SealedValue::is_missing);
+        FormatLevel(if has_missing { 12 } else { 8 }).max(level::required_by_name(&self.workload))
     }
 
     fn apply(

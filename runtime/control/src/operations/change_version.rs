@@ -61,7 +61,9 @@ impl Operation for ChangeVersion {
         };
         let change_result = match change {
             VersionChange::Canary { spec, share } => {
-                let shards = canary::choose(state.shards.committed(), *share, name, workload.newest + 1);
+                let own_seed = (name.clone(), workload.newest + 1);
+                let (seed_name, number) = context.canary_seed.as_ref().unwrap_or(&own_seed);
+                let shards = canary::choose(state.shards.committed(), *share, seed_name, *number);
                 workload.start_canary(name, index, (**spec).clone(), *share, shards)
             }
             VersionChange::Promote => workload.promote(name, index),

@@ -25,6 +25,7 @@ impl Operation for DeleteState {
     ) -> Result<ControlOutcome, ControlRejection> {
         state.restores.check_delete(&self.name)?;
         state.delete_state(context.index, &self.name);
+        state.forget_deleted_applications();
         Ok(ControlOutcome::Done)
     }
 

@@ -22,7 +22,7 @@ pub struct DeployOnLabels {
 
 impl Operation for DeployOnLabels {
     fn level(&self) -> FormatLevel {
-        level::required_by_spec(&self.spec).max(FormatLevel(2))
+        level::required_by_spec(&self.spec).max(level::required_by_name(&self.name)).max(FormatLevel(2))
     }
 
     fn apply(

@@ -20,7 +20,7 @@ pub struct DeployWorkload {
 
 impl Operation for DeployWorkload {
     fn level(&self) -> FormatLevel {
-        level::required_by_spec(&self.spec)
+        level::required_by_spec(&self.spec).max(level::required_by_name(&self.name))
     }
 
     fn apply(

@@ -33,9 +33,9 @@ use crate::versions::{Canary, VERSIONS_RETAINED_MAX, Workload, WorkloadVersion, 
 impl Operation for RestoreChange {
     fn level(&self) -> FormatLevel {
         let required_level = match self {
-            RestoreChange::Name { kept: saved, .. } => level::required_by_saved(saved),
+            RestoreChange::Name { name, kept: saved, .. } => level::required_by_saved((name, saved)),
             RestoreChange::BeginPartial { names, .. } => {
-                names.values().map(level::required_by_saved).fold(FormatLevel(9), FormatLevel::max)
+                names.iter().map(level::required_by_saved).fold(FormatLevel(9), FormatLevel::max)
             }
             _ => FormatLevel(4),
         };

@@ -67,6 +67,16 @@ impl Permitted<ClusterAction> {
         self.limits().is_none_or(|limits| limits.covers(workload))
     }
 
+    /// Like [`Permitted::covers`], but returns the error for a workload that is not covered.
+    pub fn check_covers(&self, workload: &str) -> Result<(), AccessError> {
+        match &self.principal {
+            Principal::Token { name, limits, .. } if !limits.covers(workload) => {
+                Err(out_of_scope(name, limits, OperationTarget::Workload(workload.to_owned())))
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// Returns the token's limits, or `None` for a node.
     pub fn limits(&self) -> Option<&TokenLimits> {
         match &self.principal {

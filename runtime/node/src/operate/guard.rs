@@ -43,10 +43,20 @@ impl Consent {
 
     /// Fails with `needs-force` if the change has consequences that the client has not accepted.
     pub fn check_change(self, view: &View, name: &str, change: GuardedChange<'_>) -> Result<(), Problem> {
-        match consequences(view, name, change) {
-            list if self.force || list.is_empty() => Ok(()),
-            list => Err(Problem::new(Code::NeedsForce, list.join("\n"))),
+        self.check_consequences(&consequences(view, name, change))
+    }
+
+    /// Like [`Consent::check_change`], for versions of several workloads that start to run together.
+    pub fn check_activations(self, view: &View, versions: &[(&str, &WorkloadSpec)]) -> Result<(), Problem> {
+        let lists = versions.iter().map(|(name, spec)| consequences(view, name, GuardedChange::Activate(spec)));
+        self.check_consequences(&Vec::from_iter(lists.flatten()))
+    }
+
+    fn check_consequences(self, list: &[String]) -> Result<(), Problem> {
+        if self.force || list.is_empty() {
+            return Ok(());
         }
+        Err(Problem::new(Code::NeedsForce, list.join("\n")))
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! | topic | modules |
 //! |---|---|
-//! | workloads | [`deploy`], [`versions`], [`undeploy`], [`secrets`], [`components`] |
+//! | workloads | [`deploy`], [`versions`], [`releases`], [`undeploy`], [`secrets`], [`components`] |
 //! | state | [`backup`] and restore, [`state`] and its deletion, [`operations`], [`repair`] |
 //! | shard placement | [`load`], [`plans`], [`shard_sizes`], [`weigh`] |
 //! | tokens | `expired_tokens`, [`rescue_token`] |
@@ -17,6 +17,7 @@ pub mod guard;
 pub mod load;
 pub mod operations;
 pub mod plans;
+pub mod releases;
 pub mod repair;
 pub mod rescue_token;
 pub mod secrets;

@@ -1,6 +1,6 @@
 //! Per-workload locks, which allow one change at a time to each workload through this node.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -66,6 +66,19 @@ impl WorkloadLocks {
                 return Err(conflict);
             }
         }
+    }
+
+    /// Locks several workloads. They come in a fixed order, so that two such changes cannot both fail.
+    pub(crate) async fn acquire_all(
+        &self,
+        change: WorkloadChange,
+        names: BTreeSet<&String>,
+    ) -> Result<Vec<WorkloadLockGuard<'_>>, Problem> {
+        let mut guards = Vec::new();
+        for name in names {
+            guards.push(self.acquire(change, name).await?);
+        }
+        Ok(guards)
     }
 
     fn try_acquire(&self, change: WorkloadChange, name: &str) -> Result<WorkloadLockGuard<'_>, Problem> {

@@ -70,6 +70,7 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
         full: full_nodes,
         members,
         workloads: BTreeMap::new(),
+        applications: BTreeMap::new(),
         required_labels: BTreeMap::new(),
         undeployed_shard_functions: BTreeMap::new(),
         undeployed_key_sources: BTreeMap::new(),

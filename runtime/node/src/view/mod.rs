@@ -4,6 +4,7 @@ pub(crate) mod capture;
 pub(crate) mod inherited;
 mod orphaned_states;
 pub mod owned_shards;
+mod releases;
 pub mod remedies;
 pub(crate) mod warnings;
 
@@ -14,6 +15,7 @@ use std::time::Duration;
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_cluster::leadership::inputs::MovesSummary;
 use shardloom_control::admin_operations::AdminOperations;
+use shardloom_control::releases::Applications;
 use shardloom_control::{
     self as control, AccessTokens, ControlState, Erasures, FormatLevel, Labels, Restores, Secrets, Settings,
     WeigherConfig, WeigherState, WorkloadSecrets, WorkloadVersion,
@@ -24,6 +26,7 @@ use shardloom_objects::timers::RESTORING;
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::environment::Names;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, WorkloadSpec};
 use shardloom_sharding::canary::CanaryShare;
@@ -70,6 +73,7 @@ pub struct View {
     pub members: BTreeMap<NodeId, Member>,
     /// Deployed workloads, by name.
     pub workloads: BTreeMap<String, Arc<Workload>>,
+    pub applications: Applications,
     /// The workload of each `--host` of a current version or a canary.
     pub hosts: BTreeMap<String, String>,
     /// For each workload, the gateways that have the grant to invoke it.
@@ -259,6 +263,11 @@ pub struct WeigherView {
 }
 
 impl Workload {
+    /// Returns the workload names as this version's code sees them.
+    pub fn names(&self) -> Names<'_> {
+        Names::new(&self.name, &self.spec.links)
+    }
+
     /// Builds a workload from its entry in the control state.
     pub fn from_control(
         name: &str,
@@ -370,6 +379,7 @@ impl View {
             )
         };
         self.workloads = state.workloads.iter().map(workload).collect();
+        self.applications = state.applications.clone();
         // Current versions come last, so they win if an older build gave a host to two workloads.
         let canaries = self
             .workloads

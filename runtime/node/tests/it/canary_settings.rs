@@ -116,7 +116,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
             with: web.clone(),
             effect: Visible(get("/w/NAME/seen", &handshake), "origin is not allowed"),
         },
-    } except http, stated_host_only);
+    } except http, stated_host_only, links);
     cases.extend(cases!(HttpSpec {
         key_from: case(&web, &http("key_from", "query:other"), Rejected),
         reuse: case(&web, &http("reuse", "always"), Visible(get("/w/NAME/count", &[]), "body=2")),

@@ -115,7 +115,10 @@ async fn mutual_and_self_queries_complete_under_writes() {
         });
         tokio::join!(join_all(writers), join_all(readers));
         let nested = call(&client, &keys[0], "consult", &format!("- {} consult - b get", keys[1])).await;
-        assert!(nested.starts_with("0 0 Refused(\"`ask` is not allowed in a query from"), "{nested}");
+        assert!(
+            nested.starts_with("0 0 AskError::Refused(\"`ask` is not allowed in a query from"),
+            "{nested}"
+        );
     }
 }
 

@@ -5,6 +5,7 @@ mod bootstrap;
 mod history;
 mod ledger;
 mod liveness;
+mod releases;
 mod replacement;
 
 use std::sync::atomic::AtomicU64;
@@ -38,6 +39,7 @@ pub(crate) fn run(plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
         Scenario::Replacement => {
             replacement::run(&mut start_cluster(nemesis, random)?, plan, nemesis, random)
         }
+        Scenario::Releases => releases::run(&mut start_cluster(nemesis, random)?, plan, nemesis, random),
         Scenario::Liveness => {
             liveness::restrict_faults(plan, nemesis, random);
             liveness::run(&mut start_cluster(nemesis, random)?, plan, nemesis, random)
@@ -50,7 +52,7 @@ pub(crate) fn run(plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
 /// Returns whether a scenario can inject this kind of fault.
 pub(crate) fn injects(scenario: Scenario, kind: FaultKind) -> bool {
     match scenario {
-        Scenario::Calls | Scenario::Messages | Scenario::Sql | Scenario::Admin | Scenario::Replacement => {
+        Scenario::Calls | Scenario::Messages | Scenario::Sql | Scenario::Admin | Scenario::Replacement | Scenario::Releases => {
             true
         }
         Scenario::Liveness => liveness::KINDS.contains(&kind),

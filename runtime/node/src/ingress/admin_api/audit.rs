@@ -31,6 +31,7 @@ pub async fn audit(server: Arc<NodeServer>, request: AdminRequest<AuditQuery>) -
 fn row(entry: shardloom_control::AuditEntry) -> AuditEntry {
     let (outcome, reason, version) = match entry.outcome {
         Ok(ControlOutcome::Deployed { version }) => (AuditOutcome::Done, None, Some(version)),
+        Ok(ControlOutcome::Released { .. }) => (AuditOutcome::Done, None, None),
         Ok(_) => (AuditOutcome::Done, None, None),
         Err(reason) => (AuditOutcome::Refused, Some(reason), None),
     };

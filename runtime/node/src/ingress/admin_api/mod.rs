@@ -6,6 +6,7 @@
 //! [`routes`](super::routes).
 
 pub mod access;
+pub mod applications;
 pub mod audit;
 pub mod backup;
 pub mod certificates;

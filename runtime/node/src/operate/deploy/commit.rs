@@ -1,7 +1,8 @@
-//! Writes the control log entry that activates a version, and ensures that the version finds all existing
+//! Writes the control log entry that activates versions, and ensures that each version finds all existing
 //! state. A version may place keys differently if the workload has no state, or if its objects stay where
 //! they are.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use shardloom_api::calendar::now_unix_ms;
@@ -25,99 +26,179 @@ const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(240);
 /// Maximum number of comparisons per deploy. If a write releases the lock, the next comparison names its key.
 const COMPARISONS_MAX: usize = 3;
 
-/// The entry that activated a version.
+/// The change of one workload's running versions.
+#[derive(Debug, Clone)]
+pub struct WorkloadStep {
+    pub name: String,
+    /// The version that starts to run. Ending a canary activates none.
+    pub spec: Option<WorkloadSpec>,
+    pub command: ControlCommand,
+}
+
+/// The entry that activated the versions.
 #[derive(Debug)]
 pub struct CommitReceipt {
     pub entry: AppliedEntry,
-    /// Notes for the user.
-    pub notes: Vec<String>,
+    /// Notes for the user, by workload.
+    pub notes: BTreeMap<String, Vec<String>>,
 }
 
-/// Writes `change`, which activates `spec`, and waits until all nodes have applied it.
+impl CommitReceipt {
+    pub fn unexpected_outcome(&self) -> Problem {
+        let detail = format!("the change was committed with an unexpected outcome: {:?}", self.entry.outcome);
+        Problem::new(Code::Internal, detail)
+    }
+}
+
+/// Turns the commands of the steps into one entry.
+pub type Combine<'a> = &'a (dyn Fn(Vec<ControlCommand>) -> ControlCommand + Sync);
+
+/// The [`Combine`] for exactly one step.
+pub fn only_step(mut commands: Vec<ControlCommand>) -> ControlCommand {
+    commands.remove(0)
+}
+
+/// Writes the steps as one entry, and waits until all nodes have applied it.
 ///
 /// Fails with `refused` if state would become unreachable, and with `not-confirmed` if some shards cannot be
 /// checked now.
 pub async fn write(
     server: &NodeServer,
     authorization: &AuthorizedAction,
-    name: &str,
-    spec: &WorkloadSpec,
-    change: ControlCommand,
+    steps: &[WorkloadStep],
+    combine: Combine<'_>,
 ) -> Result<CommitReceipt, Problem> {
-    let view = server.cluster.view();
-    if !usage::is_comparable(&view, name, spec) {
-        return write_if_stateless(server, authorization, name, spec, change).await;
-    }
-    // Without state, earlier versions keep their function, so that a rollback can undo a bad first choice.
-    let is_canary = matches!(
-        change,
-        ControlCommand::ChangeVersion(ChangeVersion { change: VersionChange::Canary { .. }, .. })
-    );
-    if !is_canary && usage::collect_usage(server, &view, name).await.with_state.is_empty() {
-        match write_if_stateless(server, authorization, name, spec, change.clone()).await {
-            // The first write came in between, or a shard is unavailable for now.
-            Err(problem) if matches!(problem.code, Code::Refused | Code::NotConfirmed) => {}
-            result => return result,
+    let mut attempt = Attempt {
+        server,
+        authorization,
+        deadline: Instant::now() + REPLACEMENT_TIMEOUT,
+        until: now_unix_ms() + REPLACEMENT_TIMEOUT.as_millis() as u64,
+        must_compare: false,
+        has_skipped_comparison: false,
+        locks: Vec::new(),
+        notes: BTreeMap::new(),
+    };
+    let mut comparisons = 0;
+    loop {
+        let commands = Box::pin(attempt.guard_all(steps)).await;
+        let was_written = commands.is_ok();
+        let problem = match commands {
+            Ok(commands) => match server.cluster.write_and_await_all_nodes(authorization, combine(commands)).await {
+                Ok(entry) => return Ok(CommitReceipt { entry, notes: attempt.notes }),
+                Err(problem) => problem,
+            },
+            Err(problem) => problem,
+        };
+        comparisons += usize::from(!attempt.locks.is_empty());
+        let lost_lock = attempt.unlock().await;
+        // A write in the meantime releases a lock, and is the first state of a workload that had none.
+        let has_raced = std::mem::take(&mut attempt.has_skipped_comparison) || lost_lock.is_some();
+        if !was_written || problem.code != Code::Refused || !has_raced {
+            return Err(problem);
         }
+        if let Some(name) = lost_lock.filter(|_| comparisons >= COMPARISONS_MAX) {
+            let detail = format!(
+                "the new shard function of {name} could not be checked in {COMPARISONS_MAX} attempts, because of \
+                 other deploys or of writes for keys that it would move. Nothing was changed. Check the function \
+                 with `shardloom shard-function try FILE --workload {name}`"
+            );
+            return Err(Problem::new(Code::Refused, detail));
+        }
+        attempt.must_compare = true;
     }
-    Box::pin(replace_function(server, authorization, name, spec.shard_function, change)).await
 }
 
-async fn write_if_stateless(
-    server: &NodeServer,
-    authorization: &AuthorizedAction,
-    name: &str,
-    spec: &WorkloadSpec,
-    change: ControlCommand,
-) -> Result<CommitReceipt, Problem> {
-    let command = usage::guard_placement_change(server, name, spec, change).await?;
-    let entry = server.cluster.write_and_await_all_nodes(authorization, command).await?;
-    Ok(CommitReceipt { entry, notes: Vec::new() })
+/// The checks of key placement before one attempt to write the entry.
+struct Attempt<'a> {
+    server: &'a NodeServer,
+    authorization: &'a AuthorizedAction,
+    deadline: Instant,
+    /// The deadline in milliseconds since 1970.
+    until: u64,
+    /// Whether to compare shard functions even for a workload that seems to have no state.
+    must_compare: bool,
+    has_skipped_comparison: bool,
+    /// The workloads whose functions are compared, each with the index of its lock.
+    locks: Vec<(String, u64)>,
+    notes: BTreeMap<String, Vec<String>>,
 }
 
-/// Locks the workload, compares the functions, and commits `change` if no object would move.
-async fn replace_function(
-    server: &NodeServer,
-    authorization: &AuthorizedAction,
-    name: &str,
-    candidate: Option<Digest>,
-    change: ControlCommand,
-) -> Result<CommitReceipt, Problem> {
-    let deadline = Instant::now() + REPLACEMENT_TIMEOUT;
-    let until = now_unix_ms() + REPLACEMENT_TIMEOUT.as_millis() as u64;
-    for _ in 0..COMPARISONS_MAX {
+impl Attempt<'_> {
+    async fn guard_all(&mut self, steps: &[WorkloadStep]) -> Result<Vec<ControlCommand>, Problem> {
+        let mut commands = Vec::new();
+        for WorkloadStep { name, spec, command } in steps {
+            commands.push(match spec {
+                Some(spec) => self.guard(name, spec, command).await?,
+                None => command.clone(),
+            });
+        }
+        Ok(commands)
+    }
+
+    /// Returns the command to write in place of `change`. The control log rejects it if a write has
+    /// invalidated the checks since.
+    async fn guard(
+        &mut self,
+        name: &str,
+        spec: &WorkloadSpec,
+        change: &ControlCommand,
+    ) -> Result<ControlCommand, Problem> {
+        let (server, view) = (self.server, self.server.cluster.view());
+        if !usage::is_comparable(&view, name, spec) {
+            return usage::guard_placement_change(server, name, spec, change.clone()).await;
+        }
+        // Without state, earlier versions keep their function, so that a rollback can undo a bad first choice.
+        let is_canary = matches!(
+            change,
+            ControlCommand::ChangeVersion(ChangeVersion { change: VersionChange::Canary { .. }, .. })
+        );
+        if !is_canary && !self.must_compare && usage::collect_usage(server, &view, name).await.with_state.is_empty() {
+            match usage::guard_placement_change(server, name, spec, change.clone()).await {
+                // The first write came in between, or a shard is unavailable for now.
+                Err(problem) if matches!(problem.code, Code::Refused | Code::NotConfirmed) => {}
+                result => {
+                    self.has_skipped_comparison = true;
+                    return result;
+                }
+            }
+        }
+        self.compare_functions(name, spec.shard_function, change).await
+    }
+
+    /// Locks the workload, and checks that the function `candidate` moves no object.
+    async fn compare_functions(
+        &mut self,
+        name: &str,
+        candidate: Option<Digest>,
+        change: &ControlCommand,
+    ) -> Result<ControlCommand, Problem> {
+        let Attempt { server, authorization, deadline, until, .. } = *self;
         let lock = ReplaceFunction::Lock { name: name.to_owned(), candidate, until };
         let lock = server.cluster.write(authorization, lock.into()).await?.index;
+        self.locks.push((name.to_owned(), lock));
         let view = server.cluster.view_when(|view| view.applied >= lock, deadline).await;
         let current = usage::current_placement(&view, name).and_then(|placement| placement.shard_function);
         let request =
             ComparisonRequest { workload: name.to_owned(), current, candidate, lock, shards: Vec::new() };
-        let is_locked =
-            || server.cluster.view().function_locks.get(name).is_some_and(|held| held.index == lock);
-        let problem = match check_objects(server, authorization, &request, &change, deadline).await {
-            Ok(notes) => {
-                let commit = ReplaceFunction::Commit { lock, change: Box::new(change.clone()) };
-                match server.cluster.write_and_await_all_nodes(authorization, commit.into()).await {
-                    Ok(entry) => return Ok(CommitReceipt { entry, notes }),
-                    Err(problem) if problem.code == Code::Refused && !is_locked() => continue,
-                    Err(problem) => problem,
-                }
-            }
-            Err(problem) => problem,
-        };
-        if is_locked() {
-            // If this fails, the lock expires.
-            let unlock = ControlCommand::SetMovable(SetMovable { name: name.to_owned(), movable: false });
-            let _ = server.cluster.write(authorization, unlock).await;
-        }
-        return Err(problem);
+        let notes = check_objects(server, authorization, &request, change, deadline).await?;
+        self.notes.insert(name.to_owned(), notes);
+        Ok(ReplaceFunction::Commit { lock, change: Box::new(change.clone()) }.into())
     }
-    let detail = format!(
-        "the new shard function of {name} could not be checked in {COMPARISONS_MAX} attempts, because of \
-         other deploys or of writes for keys that it would move. Nothing was changed. Check the function \
-         with `shardloom shard-function try FILE --workload {name}`"
-    );
-    Err(Problem::new(Code::Refused, detail))
+
+    /// Releases the locks. Returns a workload whose lock was already lost, if there is one.
+    async fn unlock(&mut self) -> Option<String> {
+        let mut lost_lock = None;
+        for (name, lock) in std::mem::take(&mut self.locks) {
+            if self.server.cluster.view().function_locks.get(&name).is_some_and(|held| held.index == lock) {
+                // If this fails, the lock expires.
+                let unlock = ControlCommand::SetMovable(SetMovable { name, movable: false });
+                let _ = self.server.cluster.write(self.authorization, unlock).await;
+            } else {
+                lost_lock = Some(name);
+            }
+        }
+        lost_lock
+    }
 }
 
 /// Checks that the new function moves no object, and returns notes for the user.

@@ -5,9 +5,10 @@ use shardloom_host::site::Site;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::workload::WorkloadSpec;
 
+use super::plan::DeployUnit;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::View;
+use crate::view::{View, Workload};
 
 /// Checks the format level and the component's files. Returns a warning, if there is one.
 pub(super) async fn check(
@@ -39,24 +40,34 @@ pub(super) async fn check(
 }
 
 /// Returns warnings about each pair of a gateway and a granted workload that this deploy is part of.
-pub(super) fn notes(view: &View, name: &str, spec: &WorkloadSpec) -> Vec<String> {
+pub(super) fn grant_notes(view: &View, name: &str, spec: &WorkloadSpec) -> Vec<String> {
     let target_spec = |target| view.workloads.get(target).map(|workload| &workload.spec);
     let as_gateway =
         spec.invoked_workloads().filter_map(|target| grant_warning(name, target, target_spec(target)));
     let invokers = view.invokers.get(name).into_iter().flat_map(|invokers| invokers.iter());
     let as_target = invokers.filter_map(|gateway| grant_warning(gateway, name, Some(spec)));
-    let previous = view.workloads.get(name).into_iter().flat_map(|current| current.spec.invoked_workloads());
-    let is_abandoned = |old: &&str| {
+    as_gateway.chain(as_target).collect()
+}
+
+/// Returns a warning for each deployed workload that `previous` may call, and its successor `spec` may not.
+pub(super) fn lost_targets(
+    view: &View,
+    previous: &Workload,
+    spec: &WorkloadSpec,
+    unit: DeployUnit,
+) -> Vec<String> {
+    let Workload { name, version, .. } = previous;
+    let is_lost = |old: &&str| {
         view.workloads.contains_key(*old) && spec.invoked_workloads().all(|target| target != *old)
     };
-    let version = view.workloads.get(name).map_or(0, |current| current.version);
-    let abandoned = previous.filter(is_abandoned).map(|old| {
+    let flags = if unit == DeployUnit::Release { String::new() } else { format!(" --to {version}") };
+    let warning = |old| {
         format!(
             "warning: {name} can no longer call {old}, which stays deployed and keeps its objects. To go back, \
-             run `shardloom rollback {name} --to {version}`"
+             run `shardloom rollback {name}{flags}`"
         )
-    });
-    as_gateway.chain(as_target).chain(abandoned).collect()
+    };
+    previous.spec.invoked_workloads().filter(is_lost).map(warning).collect()
 }
 
 /// Returns a warning if the gateway cannot call `target`, or does not protect it.

@@ -10,6 +10,7 @@ mod history;
 pub mod inheritance;
 pub mod labels;
 pub mod migrations;
+pub mod plan;
 pub mod removed_methods;
 pub mod sample_keys;
 mod skipped_nodes;
@@ -18,12 +19,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use shardloom_api::manifest::Manifest;
-use shardloom_api::workloads::Difference;
-use shardloom_control::operations::{ChangeVersion, Note};
-use shardloom_control::{ControlCommand, ControlOutcome, Labels, RestoreError, VersionChange, check_canary};
+use shardloom_control::operations::Note;
+use shardloom_control::{ControlCommand, ControlOutcome};
 use shardloom_host::{
     AdmittedComponent, World, imports_messages, imports_queries, missing_imports, outgoing_http,
 };
+use shardloom_protocol::environment::{NAME_BYTES_MAX, is_valid_name};
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
 use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, TIMEOUT_MAX, WorkloadSpec};
@@ -33,9 +34,8 @@ use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::activation::check_hosts;
-use self::differences::differences;
-use self::inheritance::ResolvedDeploy;
-use super::guard::{Consent, GuardedChange};
+use self::plan::{DeployOutcome, DeployPlan, DeployUnit};
+use super::guard::Consent;
 use crate::access::AuthorizedAction;
 use crate::admission;
 use crate::cluster::peers::RpcError;
@@ -43,36 +43,16 @@ use crate::guests::{self, GuestError};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::workload_locks::WorkloadChange;
-use crate::view::{View, Workload};
 
-/// Maximum length of a workload name, which appears in paths, metrics and logs.
-const NAME_BYTES_MAX: usize = 128;
 /// Maximum total size of config names and values, which are stored in the control log.
 const CONFIG_BYTES_MAX: usize = 64 << 10;
 
 /// Maximum number of grants per workload. Grants are stored in the control log, and each request is checked
-/// against all of them.
-const GRANTS_MAX: usize = 64;
+/// against all of them. Each of an application's 64 classes needs two per sibling, and some for other hosts.
+const GRANTS_MAX: usize = 192;
 /// Delay before retrying a node that did not reply.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const TIMED_OUT: &str = "timed out (`timings.deploy_confirm_ms`)";
-
-/// Result of a successful deploy.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DeployOutcome {
-    /// The new version, or the running version if nothing changed.
-    pub version: u64,
-    /// Whether an identical version was already running.
-    pub is_unchanged: bool,
-    /// Nodes that compiled and validated the version before it took effect.
-    pub confirmed_by: Vec<NodeId>,
-    /// The labels that the workload requires from now on.
-    pub labels: Labels,
-    /// Changes from the previous version. `None` if the workload was not deployed before.
-    pub diff: Option<VersionDiff>,
-    /// Warnings for the user.
-    pub notes: Vec<String>,
-}
 
 /// Result of successfully validating a version.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,14 +61,6 @@ pub struct ValidationReport {
     pub confirmed_by: Vec<NodeId>,
     /// Warnings for the user.
     pub notes: Vec<String>,
-}
-
-/// Differences between a new version and the previously current one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VersionDiff {
-    /// The previously current version.
-    pub version: u64,
-    pub differences: Vec<Difference>,
 }
 
 /// The shards that a new version runs on.
@@ -111,99 +83,20 @@ pub async fn deploy(
     manifest: &Manifest,
     consent: Consent,
 ) -> Result<DeployOutcome, Problem> {
-    let deadline = Instant::now() + server.deploy_deadline();
-    let Manifest { spec, require_labels: labels, .. } = manifest;
-    let rollout = manifest.canary.map_or(Rollout::All, Rollout::Canary);
-    check_spec(name, spec)?;
-    if spec.is_gateway() && (rollout != Rollout::All || !labels.is_empty()) {
-        let detail =
-            format!("{name} is a gateway, and runs on every node: omit --canary and --require-label");
-        return Err(Problem::new(Code::BadRequest, detail));
+    if manifest.spec.is_gateway() && manifest.canary.is_some() {
+        return Err(plan::gateway_on_every_node(name));
     }
-    if rollout != Rollout::All && !labels.is_empty() {
-        let detail = "a canary cannot require labels, because they apply to the whole workload: omit \
-             --require-label (`require_labels`) or --canary";
-        return Err(Problem::new(Code::BadRequest, detail));
-    }
-    let lock_check = server.cluster.view().operations.check_unlocked(name);
-    lock_check.map_err(|error| Problem::new(Code::Refused, error.to_string()))?;
-    let to_problem = |rejection: RestoreError| Problem::new(Code::Refused, rejection.to_string());
-    server.cluster.view().restores.check_deploy(name).map_err(to_problem)?;
     let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;
-    let component = timeout_at(deadline, server.guests.bytes(&spec.component)).await;
-    let component = component.map_err(|_| timed_out_locally(server))?;
-    let view = server.cluster.view();
-    let current = view.workloads.get(name);
-    let bytes = component.as_deref().unwrap_or_default();
-    let ResolvedDeploy { mut spec, labels, notes: inherited_notes } =
-        inheritance::resolve(server, &view, name, manifest, bytes).await?;
-    let component = component.map(drop);
-    let requested_history = spec.history_seconds;
-    spec.history_seconds = history::resolve(server, name, &spec, rollout)?;
-    let no_labels = Labels::new();
-    let has_labels = *view.required_labels.get(name).unwrap_or(&no_labels) == labels;
-    let identical_version = current.and_then(|current| same_version(current, &spec, has_labels, rollout));
-    if identical_version.is_none() {
-        check_canary_rules(name, current.map(|current| &**current), &spec, rollout)?;
+    let plan = Box::pin(DeployPlan::new(server, authorization, name, manifest, consent, DeployUnit::Workload)).await?;
+    if let Some(version) = plan.unchanged_version() {
+        confirm_unchanged(server, authorization, name, version, plan.base()).await?;
+        return Ok(plan.finish(&server.cluster.view(), version, Vec::new()));
     }
-    activation::check(server, authorization, &view, name, &spec, &labels).await?;
-    if rollout == Rollout::All {
-        labels::check_satisfiable(&view, name, &labels)?;
-    }
-    let requested = WorkloadSpec { history_seconds: requested_history, ..spec.clone() };
-    consent.check_change(&view, name, GuardedChange::Activate(&requested))?;
-    let base = current.map_or(0, |current| current.activation);
-    let ValidationReport { confirmed_by, mut notes } = validate_until(server, name, &spec, deadline).await?;
-    if view.fences.covers(name) {
-        notes.push(format!("{name} is fenced, so its writes fail: see `shardloom status`"));
-    }
-    for key in view.secrets.for_workload(name).by_name.keys().filter(|key| spec.config.contains_key(*key)) {
-        notes.push(format!("a secret of {name} overrides the configuration value {key}"));
-    }
-    // Validation reports a missing component better. This is for one that has arrived since.
-    component.map_err(|error| Problem::new(Code::DeployConflict, format!("{error}: deploy again")))?;
-    notes.extend(inherited_notes);
-    // The control log accepts the deploy only if this version is still current.
-    let diff = current.map(|current| diff_versions(&view, current, &spec, rollout, &labels));
-    if let Some(version) = identical_version {
-        confirm_unchanged(server, authorization, name, version, base).await?;
-        return Ok(DeployOutcome { version, is_unchanged: true, confirmed_by, labels, diff, notes });
-    }
-
-    notes.extend(gateway::notes(&view, name, &spec));
-    if let Some(current) = current {
-        notes.extend(migrations::check(server, current, &spec).await?);
-        notes.extend(removed_methods::warnings(server, current, &spec).await);
-    }
-    let command = match rollout {
-        Rollout::All => ControlCommand::deploy(name.to_owned(), spec.clone(), base, labels.clone()),
-        Rollout::Canary(share) => {
-            let change = VersionChange::Canary { spec: Box::new(spec.clone()), share };
-            ControlCommand::ChangeVersion(ChangeVersion { name: name.to_owned(), base, change })
-        }
+    let receipt = commit::write(server, authorization, plan.step.as_slice(), &commit::only_step).await?;
+    let ControlOutcome::Deployed { version } = receipt.entry.outcome else {
+        return Err(receipt.unexpected_outcome());
     };
-    let receipt = commit::write(server, authorization, name, &spec, command).await?;
-    notes.extend(receipt.notes);
-    match receipt.entry.outcome {
-        ControlOutcome::Deployed { version } => {
-            Ok(DeployOutcome { version, is_unchanged: false, confirmed_by, labels, diff, notes })
-        }
-        other => Err(Problem::new(
-            Code::Internal,
-            format!("deploy was committed with an unexpected outcome: {other:?}"),
-        )),
-    }
-}
-
-/// Returns the running version if it is identical to the requested one. Pipelines redeploy unchanged builds,
-/// and that must not evict the rollback targets.
-fn same_version(current: &Workload, spec: &WorkloadSpec, has_labels: bool, rollout: Rollout) -> Option<u64> {
-    let running_version = match (&current.canary, rollout) {
-        (None, Rollout::All) if has_labels => current,
-        (Some(canary), Rollout::Canary(share)) if canary.share == share => &canary.workload,
-        _ => return None,
-    };
-    (running_version.spec == *spec).then_some(running_version.version)
+    Ok(plan.finish(&server.cluster.view(), version, receipt.notes.into_values().flatten().collect()))
 }
 
 /// Logs a deploy that changes nothing. Applying that entry proves that this node has not missed another
@@ -227,21 +120,6 @@ async fn confirm_unchanged(
         Code::DeployConflict,
         format!("{name} was changed concurrently: check the deployed version before you retry"),
     ))
-}
-
-fn diff_versions(
-    view: &View,
-    current: &Workload,
-    spec: &WorkloadSpec,
-    rollout: Rollout,
-    labels: &Labels,
-) -> VersionDiff {
-    let no_labels = Labels::new();
-    let old_labels = view.required_labels.get(&current.name).unwrap_or(&no_labels);
-    // A canary does not change the labels.
-    let new_labels = if rollout == Rollout::All { labels } else { old_labels };
-    let differences = differences(&current.spec, old_labels, spec, new_labels);
-    VersionDiff { version: current.version, differences }
 }
 
 /// Validates a version on all live nodes. Errors are as for [`deploy`].
@@ -281,20 +159,13 @@ fn trials(name: &str, spec: &WorkloadSpec) -> Vec<ComponentTrial> {
     std::iter::once(trial(spec.component, ComponentRole::Handler)).chain(function).collect()
 }
 
-pub fn is_valid_name(name: &str) -> bool {
-    let is_valid_char = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    !name.is_empty()
-        && name.len() <= NAME_BYTES_MAX
-        && !name.starts_with('.')
-        && name.chars().all(is_valid_char)
-}
-
 fn check_spec(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
     let bad_request = |detail: String| Err(Problem::new(Code::BadRequest, detail));
     if !is_valid_name(name) {
         return bad_request(format!(
             "invalid workload name {name:?}: use up to {NAME_BYTES_MAX} letters, digits, `-`, `_` and `.`, \
-             and do not start with `.`. To choose a name, pass --name"
+             and do not start with `.`. An environment other than `default` can follow after `@`. To choose \
+             a name, pass --name"
         ));
     }
     if spec.grants.len() > GRANTS_MAX {
@@ -302,6 +173,7 @@ fn check_spec(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
     }
     admission::validate_options(name, spec).or_else(bad_request)?;
     spec.check_gateway_options(name).or_else(bad_request)?;
+    spec.check_links(name).or_else(bad_request)?;
     let config_bytes: usize = spec.config.iter().map(|(key, value)| key.len() + value.len()).sum();
     if config_bytes > CONFIG_BYTES_MAX {
         return bad_request(format!(
@@ -309,37 +181,6 @@ fn check_spec(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
         ));
     }
     guests::limits(&spec.limits).check().or_else(|error| bad_request(error.to_string()))
-}
-
-/// Checks the control log's canary rules early, before any node compiles the component.
-fn check_canary_rules(
-    name: &str,
-    current: Option<&Workload>,
-    spec: &WorkloadSpec,
-    rollout: Rollout,
-) -> Result<(), Problem> {
-    let reject = |detail: String| Err(Problem::new(Code::Refused, detail));
-    match (current, rollout) {
-        (None, Rollout::All) => Ok(()),
-        (None, Rollout::Canary(_)) => reject(format!(
-            "{name} is not deployed, and a canary needs an existing version for the other shards: deploy it \
-             without --canary first"
-        )),
-        (Some(Workload { canary: Some(canary), .. }), _) => reject(format!(
-            "version {} of {name} is still a canary: run `shardloom promote {name}` or `shardloom rollback \
-             {name}`, then deploy again",
-            canary.workload.version
-        )),
-        (Some(_), Rollout::All) => Ok(()),
-        (Some(current), Rollout::Canary(_)) => {
-            let mut current = current.spec.clone();
-            if current.placement().is_comparable_with(spec.placement()) {
-                // The new function will apply to the current version too.
-                current.shard_function = spec.shard_function;
-            }
-            check_canary(name, &current, spec).or_else(|error| reject(error.to_string()))
-        }
-    }
 }
 
 /// Checks that the spec matches the component's needs, such as the key source and the grants. Returns
