@@ -63,7 +63,8 @@ impl Locale {
         format!("{}{extension}{}", self.patterns.tag, keywords.collect::<String>())
     }
 
-    /// Returns the supported locale with keywords, such as `co-phonebk`, which is how ICU4X takes preferences.
+    /// Returns the supported locale with keywords, such as `co-phonebk`, which is how ICU4X takes
+    /// preferences.
     pub(crate) fn with_keywords(&self, keywords: &str) -> Result<icu_locale::Locale, Error> {
         format!("{}-u-{keywords}", self.patterns.tag).parse().map_err(Error::missing_data)
     }

@@ -198,7 +198,8 @@ impl Matcher {
         Ok(pattern)
     }
 
-    /// Gives a candidate's fields the requested widths, unless the locale has chosen another for that request.
+    /// Gives a candidate's fields the requested widths, unless the locale has chosen another for that
+    /// request.
     fn adjust(&self, candidate: &Candidate) -> Pattern {
         Pattern::parse(candidate.pattern).map_fields(|field| {
             let Some(requested) = self.request.get(field.kind) else { return field };
