@@ -93,11 +93,11 @@ async fn queries_work_when_calls_saturate_limits() {
 /// More clients than an object has reader tasks query it and each other, while both objects are written.
 #[tokio::test(flavor = "multi_thread")]
 async fn mutual_and_self_queries_complete_under_writes() {
-    for (scope, busy_objects_max) in [("object", 1), ("object", 64), ("shard", 64)] {
+    for busy_objects_max in [1, 64] {
         let limits = Limits { busy_objects_max, ..Limits::default() };
         let cluster = TestCluster::start_with(2, limits, long_timeouts()).await;
         let client = cluster.client(0);
-        deploy(&client, "w", json!({ "state_scope": scope, "read_only": ["consult"] })).await;
+        deploy(&client, "w", json!({ "read_only": ["consult"] })).await;
         let keys = [key_owned_by(&cluster, 0), key_owned_by(&cluster, 1)];
         let writers = keys.iter().map(async |key| {
             for number in 0..20 {
@@ -110,7 +110,7 @@ async fn mutual_and_self_queries_complete_under_writes() {
         let readers = (0..20).map(async |reader| {
             for round in 0..4 {
                 let (from, to) = (&keys[reader % 2], &keys[(reader / 2 + round) % 2]);
-                assert_eq!(call(&client, from, "consult", &format!("- {to} sum")).await, "0 0", "{scope}");
+                assert_eq!(call(&client, from, "consult", &format!("- {to} sum")).await, "0 0");
             }
         });
         tokio::join!(join_all(writers), join_all(readers));
