@@ -35,8 +35,16 @@ fn level_12_encoding_is_stable() {
     let release = ChangeRelease {
         application: "app".into(),
         base: 0,
-        change: ReleaseChange::Deploy { workloads: [("app".into(), 0)].into(), commit: Some("1a2b3c4".into()) },
-        steps: vec![ControlCommand::deploy("app".into(), WorkloadSpec::new(Digest([2; 32])), 0, Labels::new())],
+        change: ReleaseChange::Deploy {
+            workloads: [("app".into(), 0)].into(),
+            commit: Some("1a2b3c4".into()),
+        },
+        steps: vec![ControlCommand::deploy(
+            "app".into(),
+            WorkloadSpec::new(Digest([2; 32])),
+            0,
+            Labels::new(),
+        )],
     };
     let commands = vec![
         ("raise-level", ControlCommand::RaiseLevel(raise)),

@@ -34,9 +34,13 @@ pub enum ReleaseChange {
         commit: Option<String>,
     },
     /// Makes the canary the current release.
-    Promote { release: u64 },
+    Promote {
+        release: u64,
+    },
     /// Makes another release current.
-    RollBack { release: u64 },
+    RollBack {
+        release: u64,
+    },
     CancelCanary,
 }
 
@@ -111,7 +115,8 @@ impl Operation for ChangeRelease {
                 format!("deploy the application {name}, with unchanged versions")
             }
             ReleaseChange::Deploy { .. } => {
-                let changed = Vec::from_iter(self.steps.iter().filter_map(|step| step.operation().workload()));
+                let changed =
+                    Vec::from_iter(self.steps.iter().filter_map(|step| step.operation().workload()));
                 format!("deploy the application {name}, with new versions of {}", changed.join(", "))
             }
             ReleaseChange::Promote { release } => format!("promote release {release} of {name}"),
@@ -132,7 +137,9 @@ impl ChangeRelease {
             step.operation().workload().is_some_and(|name| workloads.contains_key(name))
         };
         if !workloads.contains_key(&self.application) || !self.steps.iter().all(is_member) {
-            return Err(ControlRejection::Malformed { reason: "a release lacks one of its workloads".into() });
+            return Err(ControlRejection::Malformed {
+                reason: "a release lacks one of its workloads".into(),
+            });
         }
         let version = |name: &String| match state.canary_version(name).or(state.current_version(name)) {
             Some(version) => Ok((name.clone(), version)),

@@ -10,9 +10,9 @@ use axum::routing::get;
 use shardloom_api as api;
 
 use super::admin_api::{
-    access, applications, audit, backup, certificates, components, events, fences, health, history, load, logs, migrations,
-    nodes, object_location, operations, plans, repair, restore, secrets, settings, sql, status, timers,
-    traffic, weigher, why, workflows, workloads,
+    access, applications, audit, backup, certificates, components, events, fences, health, history, load,
+    logs, migrations, nodes, object_location, operations, plans, repair, restore, secrets, settings, sql,
+    status, timers, traffic, weigher, why, workflows, workloads,
 };
 use super::auth::PublicPaths;
 use super::calls::live::queries;

@@ -48,7 +48,8 @@ impl Consent {
 
     /// Like [`Consent::check_change`], for versions of several workloads that start to run together.
     pub fn check_activations(self, view: &View, versions: &[(&str, &WorkloadSpec)]) -> Result<(), Problem> {
-        let lists = versions.iter().map(|(name, spec)| consequences(view, name, GuardedChange::Activate(spec)));
+        let lists =
+            versions.iter().map(|(name, spec)| consequences(view, name, GuardedChange::Activate(spec)));
         self.check_consequences(&Vec::from_iter(lists.flatten()))
     }
 

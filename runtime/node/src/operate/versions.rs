@@ -99,7 +99,11 @@ impl VersionPlan {
         Ok(VersionPlan { workload, change: VersionChange::Promote, target, notes: Vec::new() })
     }
 
-    pub(super) fn rollback(view: &View, workload: Arc<Workload>, to: Option<u64>) -> Result<VersionPlan, Problem> {
+    pub(super) fn rollback(
+        view: &View,
+        workload: Arc<Workload>,
+        to: Option<u64>,
+    ) -> Result<VersionPlan, Problem> {
         let (name, change) = (&workload.name, VersionChange::RollBack { to });
         let Some(target) = rollback_target(&workload, to).filter(|_| workload.canary.is_none()) else {
             return Ok(VersionPlan { workload, change, target: None, notes: Vec::new() });
@@ -120,7 +124,8 @@ impl VersionPlan {
 
     fn step(&self) -> WorkloadStep {
         let name = self.workload.name.clone();
-        let change = ChangeVersion { name: name.clone(), base: self.workload.activation, change: self.change.clone() };
+        let change =
+            ChangeVersion { name: name.clone(), base: self.workload.activation, change: self.change.clone() };
         let spec = self.target.as_ref().map(|(_, spec)| spec.clone());
         WorkloadStep { name, spec, command: ControlCommand::ChangeVersion(change) }
     }
@@ -181,7 +186,8 @@ pub(super) async fn commit_all(
     combine: Combine<'_>,
 ) -> Result<Vec<VersionChangeOutcome>, Problem> {
     let (view, steps) = (server.cluster.view(), Vec::from_iter(plans.iter().map(VersionPlan::step)));
-    let targets = Vec::from_iter(steps.iter().filter_map(|step| Some((step.name.as_str(), step.spec.as_ref()?))));
+    let targets =
+        Vec::from_iter(steps.iter().filter_map(|step| Some((step.name.as_str(), step.spec.as_ref()?))));
     for (name, spec) in &targets {
         activation::check(server, authorization, &view, name, spec, &Labels::new()).await?;
     }

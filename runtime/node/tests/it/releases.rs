@@ -33,8 +33,7 @@ impl App {
             "config": { "word": gateway_word },
         } });
         for (name, word) in classes {
-            workloads[name] =
-                json!({ "component": self.components["faulty"], "callers": "named-token", "state_scope": "object", "config": { "word": word } });
+            workloads[name] = json!({ "component": self.components["faulty"], "callers": "named-token", "state_scope": "object", "config": { "word": word } });
         }
         json!({ "workloads": workloads })
     }
@@ -78,7 +77,10 @@ fn success(reply: &Reply) -> Value {
 #[track_caller]
 fn assert_refused(reply: &Reply, code: &str, detail: &str) {
     let problem = reply.json();
-    assert!(problem["code"] == code && reply.text().contains(detail) && problem["executed"] == "no", "{problem}");
+    assert!(
+        problem["code"] == code && reply.text().contains(detail) && problem["executed"] == "no",
+        "{problem}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,7 +103,10 @@ async fn one_entry_deploys_and_one_rolls_back() {
     assert_eq!((&again["release"], &again["unchanged"]), (&json!(2), &json!(true)));
     let listed = &app.show().await["releases"][1];
     let author = app.cluster.audit().last().unwrap().by.to_string();
-    assert!(listed["commit"] == "1a2b3c4" && listed["author"] == author && listed["deployed_unix_ms"].is_u64(), "{listed}");
+    assert!(
+        listed["commit"] == "1a2b3c4" && listed["author"] == author && listed["deployed_unix_ms"].is_u64(),
+        "{listed}"
+    );
 
     assert_refused(&app.post("rollback?expect=1").await, "refused", "now runs release 2");
     assert_eq!(success(&app.post("rollback?expect=2").await)["release"], 1);
@@ -131,7 +136,9 @@ async fn failure_of_any_workload_changes_nothing() {
     let token = json!({ "name": "ci", "role": "deployer", "workloads": ["app", "a", "b"] }).to_string();
     let token = client.admin("POST", "/v1/admin/access", token.as_bytes()).await.json();
     let header = format!("Bearer {}", token["token"].as_str().unwrap());
-    let reply = client.send("PUT", "/v1/applications/app", &[("authorization", &header)], next.to_string().as_bytes()).await;
+    let reply = client
+        .send("PUT", "/v1/applications/app", &[("authorization", &header)], next.to_string().as_bytes())
+        .await;
     assert_refused(&reply, "forbidden", "the workload c");
     assert_eq!(app.words(0), "a=1 app=1 b=1");
     assert_eq!(app.show().await["release"], 1);
@@ -143,13 +150,15 @@ async fn racing_deploys_do_not_mix() {
     app.deploy(&app.release("1", &[("a", "1"), ("b", "1")])).await;
     // The second node bases its deploy on release 1, and finds `a` unchanged.
     app.cluster.set_lagging(&[1]);
-    let [first, second] = [("2", "2", "1"), ("3", "1", "3")].map(|(word, a, b)| app.release(word, &[("a", a), ("b", b)]));
+    let [first, second] =
+        [("2", "2", "1"), ("3", "1", "3")].map(|(word, a, b)| app.release(word, &[("a", a), ("b", b)]));
     let deploy_second = async {
         until("the first deploy is applied", || app.words(0) == "a=2 app=2 b=1").await;
         app.put(1, &second).await
     };
     let catch_up = async {
-        until("a deploy is rejected", || app.cluster.audit().iter().any(|entry| entry.outcome.is_err())).await;
+        until("a deploy is rejected", || app.cluster.audit().iter().any(|entry| entry.outcome.is_err()))
+            .await;
         app.cluster.set_lagging(&[]);
     };
     let (_, reply, ()) = tokio::join!(app.deploy(&first), deploy_second, catch_up);
@@ -172,7 +181,9 @@ async fn added_removed_and_renamed_classes_keep_their_state() {
     assert_eq!(app.call(0, "old", "k", "written", "").await.status, 403);
     assert_eq!(app.call(0, "new", "k", "write-blindly", "kept").await.status, 200);
 
-    assert!(success(&app.post("rollback").await)["notes"][0].as_str().unwrap().starts_with("new is not part"));
+    assert!(
+        success(&app.post("rollback").await)["notes"][0].as_str().unwrap().starts_with("new is not part")
+    );
     assert_eq!(app.call(0, "old", "k", "written", "").await.text(), written);
     success(&app.post("rollback?release=2").await);
     assert_eq!(app.call(0, "new", "k", "written", "").await.text(), written);

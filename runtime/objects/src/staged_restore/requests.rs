@@ -233,7 +233,9 @@ fn check_row(key: &str, row: &Bytes, value: &[u8]) -> Result<(), RestoreError> {
         Some(RowKind::Value | RowKind::BucketValue) => VALUE_BYTES_MAX as usize,
         // Renumbering can lengthen a record.
         Some(RowKind::Reply) => PART_BYTES,
-        Some(RowKind::MessagePending | RowKind::MessageDeadLetter | RowKind::MessageMark) => LARGE_ROW_BYTES_MAX,
+        Some(RowKind::MessagePending | RowKind::MessageDeadLetter | RowKind::MessageMark) => {
+            LARGE_ROW_BYTES_MAX
+        }
         _ => ROW_BYTES_MAX,
     };
     let reason = if !is_valid_row(key, row, value) {

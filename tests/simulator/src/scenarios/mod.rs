@@ -52,9 +52,12 @@ pub(crate) fn run(plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
 /// Returns whether a scenario can inject this kind of fault.
 pub(crate) fn injects(scenario: Scenario, kind: FaultKind) -> bool {
     match scenario {
-        Scenario::Calls | Scenario::Messages | Scenario::Sql | Scenario::Admin | Scenario::Replacement | Scenario::Releases => {
-            true
-        }
+        Scenario::Calls
+        | Scenario::Messages
+        | Scenario::Sql
+        | Scenario::Admin
+        | Scenario::Replacement
+        | Scenario::Releases => true,
         Scenario::Liveness => liveness::KINDS.contains(&kind),
         Scenario::Procedures | Scenario::Bootstrap => false,
     }

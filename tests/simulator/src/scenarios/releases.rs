@@ -44,7 +44,12 @@ struct Increments {
     acknowledged: u64,
 }
 
-pub(super) fn run(cluster: &mut Cluster, plan: &Plan, nemesis: &mut Nemesis, random: &mut Random) -> Result<()> {
+pub(super) fn run(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    nemesis: &mut Nemesis,
+    random: &mut Random,
+) -> Result<()> {
     let load = ReleaseLoad {
         cli: cluster.command_line(),
         http: HttpClient::with_connections(1),
@@ -64,7 +69,8 @@ pub(super) fn run(cluster: &mut Cluster, plan: &Plan, nemesis: &mut Nemesis, ran
         |random, stop| load.call_until(random, stop),
         || run_clients_during(operators, operate, || nemesis.run_for(cluster, plan.duration())),
     )?;
-    let application = until("all nodes to agree on the release", READY_TIMEOUT, || load.agreed_application())?;
+    let application =
+        until("all nodes to agree on the release", READY_TIMEOUT, || load.agreed_application())?;
     for (class, Increments { attempted, acknowledged }) in CLASSES.into_iter().zip(&increments[0]) {
         let total = until("the total", READY_TIMEOUT, || {
             load.call(&load.cli.servers[0], class, "get", "")?.context("the call has failed")
@@ -76,18 +82,23 @@ pub(super) fn run(cluster: &mut Cluster, plan: &Plan, nemesis: &mut Nemesis, ran
     }
     let newest = application.releases.last().map_or(0, |release| release.release);
     let killed = load.killed_commands.load(Ordering::Relaxed);
-    log("checker", &format!("{newest} releases, {killed} commands killed, release {} runs", application.release));
+    log(
+        "checker",
+        &format!("{newest} releases, {killed} commands killed, release {} runs", application.release),
+    );
     Ok(())
 }
 
 /// Writes a project, and returns its directory. The gateway's configuration repeats that of its classes, so
 /// that a mix of two releases shows without the node's own record of them.
 fn write_project(random: &mut Random) -> Result<String> {
-    let (directory, words) = (format!("app-{}", random.next_u64()), CLASSES.map(|_| random.below(3).to_string()));
+    let (directory, words) =
+        (format!("app-{}", random.next_u64()), CLASSES.map(|_| random.below(3).to_string()));
     let write = |directory: &str, name: &str, guest: &str, options: &str, word: &str| -> Result<()> {
         fs::create_dir_all(directory)?;
         fs::copy(artefacts::guest(guest)?, format!("{directory}/{name}.wasm"))?;
-        let manifest = format!("name = '{name}'\nlanguage = 'rust'\n{options}\ndeploy.config.word = '{word}'\n");
+        let manifest =
+            format!("name = '{name}'\nlanguage = 'rust'\n{options}\ndeploy.config.word = '{word}'\n");
         Ok(fs::write(format!("{directory}/shardloom.toml"), manifest)?)
     };
     let options = format!("deploy.key_from = 'none'\ngateway.workloads = {CLASSES:?}");
@@ -138,7 +149,8 @@ impl ReleaseLoad {
         while !stop.load(Ordering::Relaxed) {
             let (node, class) = (random.pick(&self.cli.servers), random.below(CLASSES.len()));
             increments[class].attempted += 1;
-            increments[class].acknowledged += u64::from(self.call(node, CLASSES[class], "add", "1")?.is_some());
+            increments[class].acknowledged +=
+                u64::from(self.call(node, CLASSES[class], "add", "1")?.is_some());
             if let Ok(workloads) = self.get::<Vec<Workload>>(node, "/v1/workloads") {
                 check_whole_release(&workloads).with_context(|| node.clone())?;
             }
@@ -183,6 +195,9 @@ fn check_whole_release(workloads: &[Workload]) -> Result<()> {
     };
     let (expected, actual) = (word(APPLICATION), CLASSES.map(word).concat());
     // A node that has lost its disk replays the log from its start.
-    ensure!(expected == actual || actual == "???", "the gateway of release {expected} runs with the classes {actual}");
+    ensure!(
+        expected == actual || actual == "???",
+        "the gateway of release {expected} runs with the classes {actual}"
+    );
     Ok(())
 }

@@ -14,7 +14,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
-use shardloom_protocol::batch::{LARGE_ROW_BYTES_MAX, LARGE_ROWS_BYTES_MAX, large_row_bytes, BatchError, LoggedBatch, WORKLOAD_BYTES_MAX, WriteBatch};
+use shardloom_protocol::batch::{
+    BatchError, LARGE_ROW_BYTES_MAX, LARGE_ROWS_BYTES_MAX, LoggedBatch, WORKLOAD_BYTES_MAX, WriteBatch,
+    large_row_bytes,
+};
 use shardloom_sharding::ids::{Position, Tail};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::requests::RequestStatus;

@@ -51,7 +51,12 @@ impl Log {
 
     fn release(&self, change: ReleaseChange, steps: Vec<ControlCommand>) -> ControlCommand {
         let base = self.application().activation;
-        ControlCommand::ChangeRelease(Box::new(ChangeRelease { application: APP.into(), base, change, steps }))
+        ControlCommand::ChangeRelease(Box::new(ChangeRelease {
+            application: APP.into(),
+            base,
+            change,
+            steps,
+        }))
     }
 
     fn change(&self, name: &str, change: VersionChange) -> ControlCommand {
@@ -117,9 +122,10 @@ fn state_always_names_one_whole_release() {
                 (0 | 1, Some(release)) => {
                     log.release(ReleaseChange::Promote { release }, log.end_canaries(VersionChange::Promote))
                 }
-                (2, Some(_)) => {
-                    log.release(ReleaseChange::CancelCanary, log.end_canaries(VersionChange::RollBack { to: None }))
-                }
+                (2, Some(_)) => log.release(
+                    ReleaseChange::CancelCanary,
+                    log.end_canaries(VersionChange::RollBack { to: None }),
+                ),
                 (0 | 3, _) => log.roll_back(log.application().next_number().saturating_sub(below(30))),
                 (kind, _) => log.deploy(&codes, kind == 4),
             });
@@ -130,15 +136,19 @@ fn state_always_names_one_whole_release() {
                     accepted += 1;
                 } else {
                     rejected += 1;
-                    let after = (log.state().workloads.clone(), log.application(), log.state().events.clone());
+                    let after =
+                        (log.state().workloads.clone(), log.application(), log.state().events.clone());
                     assert!(before == after, "seed {seed}: a rejected entry has changed the state");
                 }
                 let application = log.application();
                 assert!(application.releases.len() <= RELEASES_RETAINED_MAX);
-                for (name, id) in application.current_release().into_iter().flat_map(|record| &record.versions) {
+                for (name, id) in
+                    application.current_release().into_iter().flat_map(|record| &record.versions)
+                {
                     assert_eq!(log.state().current_version(name), Some(*id), "seed {seed}: {name}");
                 }
-                let canaries = NAMES.into_iter().filter_map(|name| log.state().workloads.get(name)?.canary.clone());
+                let canaries =
+                    NAMES.into_iter().filter_map(|name| log.state().workloads.get(name)?.canary.clone());
                 let shards = Vec::from_iter(canaries.map(|canary| canary.shards));
                 assert_eq!(shards.is_empty(), log.canary().is_none(), "seed {seed}");
                 assert!(shards.windows(2).all(|pair| pair[0] == pair[1]), "seed {seed}");
@@ -171,7 +181,9 @@ fn change_of_a_workload_without_a_step_is_a_conflict() {
     let stale = [log.deploy(&[3, 1], false), log.roll_back(1)];
     log.apply(log.deploy_one("a", 9)).unwrap();
     for command in stale {
-        assert!(matches!(log.apply(command), Err(ControlRejection::DeployConflict { name, .. }) if name == "a"));
+        assert!(
+            matches!(log.apply(command), Err(ControlRejection::DeployConflict { name, .. }) if name == "a")
+        );
     }
     assert_eq!(log.codes(), [2, 9]);
 }

@@ -58,8 +58,8 @@ use super::request::{CallKind, CallRequest, OpenRequest, RequestIds};
 use super::slots::{ShardSlots, TaskStart};
 use super::start_guard::StartGuard;
 use super::state_handles::StateHandle;
-use super::task::query_lock::QueryTier;
 use super::task::instances::InstancePool;
+use super::task::query_lock::QueryTier;
 use super::task::residents::{Residents, flush_call};
 use super::task::{QueuedCall, TaskContext, state_deleted_problem};
 use crate::access::Identity;
@@ -571,7 +571,12 @@ async fn dispatch(
     let (query_guard, name) = match workload.spec.state_scope {
         _ if call.kind.is_enqueue() => (None, TaskName::arrivals(&workload.name)),
         _ if is_query(workload, call) => {
-            let (query_guard, name) = slots.object_locks().register_query(workload, shard, &call.request.key, QueryTier::of(&call.kind));
+            let (query_guard, name) = slots.object_locks().register_query(
+                workload,
+                shard,
+                &call.request.key,
+                QueryTier::of(&call.kind),
+            );
             (Some(query_guard), name)
         }
         StateScope::Object => (None, TaskName::object(&workload.name, &call.request.key)),

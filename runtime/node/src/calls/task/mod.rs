@@ -341,7 +341,8 @@ impl ShardTask {
         let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.kind);
         let mut tracker = self.track_call(&workload, recorder, started_at);
         let (parts, stored) = (CallParts::default(), OnceLock::new());
-        let cx = CallContext { services, call: &call, input, workload: &workload, handle: &handle, parts, stored };
+        let cx =
+            CallContext { services, call: &call, input, workload: &workload, handle: &handle, parts, stored };
         let mut gate = std::mem::take(&mut self.gate);
         let (mut cpu, damaged_reads) = (Duration::ZERO, handle.state.damaged_reads());
         let (mut completion, mut released_count) =

@@ -24,7 +24,8 @@ use crate::view::View;
 pub async fn list(server: Arc<NodeServer>, request: AdminRequest) -> Result<Vec<Application>, Problem> {
     let view = server.cluster.view();
     let is_visible = |name: &String| view.workloads.contains_key(name) && request.authorization.covers(name);
-    let (visible, in_use) = (view.applications.iter().filter(|(name, _)| is_visible(name)), workloads_in_use(&view));
+    let (visible, in_use) =
+        (view.applications.iter().filter(|(name, _)| is_visible(name)), workloads_in_use(&view));
     Ok(visible.map(|(name, application)| row(&view, name, application, &in_use)).collect())
 }
 
@@ -69,7 +70,8 @@ pub async fn roll_back(
 ) -> Result<ReleaseChange, Problem> {
     let RollBackQuery { release, expect, force } = request.query;
     let consent = Consent { expect, force };
-    switch(&server, &request.authorization, request.parameter, SwitchRequest::RollBack(release), consent).await
+    switch(&server, &request.authorization, request.parameter, SwitchRequest::RollBack(release), consent)
+        .await
 }
 
 async fn switch(
@@ -98,7 +100,12 @@ fn workloads_in_use(view: &View) -> BTreeSet<&String> {
     deployed.flat_map(|(_, application)| running_workloads(view, application)).collect()
 }
 
-fn row(view: &View, name: &str, application: &control::Application, in_use: &BTreeSet<&String>) -> Application {
+fn row(
+    view: &View,
+    name: &str,
+    application: &control::Application,
+    in_use: &BTreeSet<&String>,
+) -> Application {
     let (canary, running) = (view.canary_release(application), running_workloads(view, application));
     let is_former = |workload: &&String| {
         !running.contains(workload) && !in_use.contains(workload) && view.workloads.contains_key(*workload)

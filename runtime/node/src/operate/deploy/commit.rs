@@ -83,10 +83,12 @@ pub async fn write(
         let commands = Box::pin(attempt.guard_all(steps)).await;
         let was_written = commands.is_ok();
         let problem = match commands {
-            Ok(commands) => match server.cluster.write_and_await_all_nodes(authorization, combine(commands)).await {
-                Ok(entry) => return Ok(CommitReceipt { entry, notes: attempt.notes }),
-                Err(problem) => problem,
-            },
+            Ok(commands) => {
+                match server.cluster.write_and_await_all_nodes(authorization, combine(commands)).await {
+                    Ok(entry) => return Ok(CommitReceipt { entry, notes: attempt.notes }),
+                    Err(problem) => problem,
+                }
+            }
             Err(problem) => problem,
         };
         comparisons += usize::from(!attempt.locks.is_empty());
@@ -152,7 +154,10 @@ impl Attempt<'_> {
             change,
             ControlCommand::ChangeVersion(ChangeVersion { change: VersionChange::Canary { .. }, .. })
         );
-        if !is_canary && !self.must_compare && usage::collect_usage(server, &view, name).await.with_state.is_empty() {
+        if !is_canary
+            && !self.must_compare
+            && usage::collect_usage(server, &view, name).await.with_state.is_empty()
+        {
             match usage::guard_placement_change(server, name, spec, change.clone()).await {
                 // The first write came in between, or a shard is unavailable for now.
                 Err(problem) if matches!(problem.code, Code::Refused | Code::NotConfirmed) => {}

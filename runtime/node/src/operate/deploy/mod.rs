@@ -87,7 +87,9 @@ pub async fn deploy(
         return Err(plan::gateway_on_every_node(name));
     }
     let _lock = server.workload_locks.acquire(WorkloadChange::Deploy, name).await?;
-    let plan = Box::pin(DeployPlan::new(server, authorization, name, manifest, consent, DeployUnit::Workload)).await?;
+    let plan =
+        Box::pin(DeployPlan::new(server, authorization, name, manifest, consent, DeployUnit::Workload))
+            .await?;
     if let Some(version) = plan.unchanged_version() {
         confirm_unchanged(server, authorization, name, version, plan.base()).await?;
         return Ok(plan.finish(&server.cluster.view(), version, Vec::new()));

@@ -94,7 +94,8 @@ impl DeployPlan {
         let mut rollout = manifest.canary.map_or(Rollout::All, Rollout::Canary);
         let requested = spec.clone();
         spec.history_seconds = history::resolve(server, name, &spec, rollout)?;
-        if unit == DeployUnit::Release && current.is_some_and(|now| now.canary.is_none() && now.spec == spec) {
+        if unit == DeployUnit::Release && current.is_some_and(|now| now.canary.is_none() && now.spec == spec)
+        {
             rollout = Rollout::All;
         }
         let has_labels = *view.required_labels.get(name).unwrap_or(&Labels::new()) == labels;
@@ -107,11 +108,13 @@ impl DeployPlan {
             labels::check_satisfiable(&view, name, &labels)?;
         }
         consent.check_change(&view, name, GuardedChange::Activate(&requested))?;
-        let ValidationReport { confirmed_by, mut notes } = validate_until(server, name, &spec, deadline).await?;
+        let ValidationReport { confirmed_by, mut notes } =
+            validate_until(server, name, &spec, deadline).await?;
         if view.fences.covers(name) {
             notes.push(format!("{name} is fenced, so its writes fail: see `shardloom status`"));
         }
-        for key in view.secrets.for_workload(name).by_name.keys().filter(|key| spec.config.contains_key(*key)) {
+        for key in view.secrets.for_workload(name).by_name.keys().filter(|key| spec.config.contains_key(*key))
+        {
             notes.push(format!("a secret of {name} overrides the configuration value {key}"));
         }
         // Validation reports a missing component better. This is for one that has arrived since.
@@ -164,7 +167,9 @@ impl DeployPlan {
         let mut outcome = DeployOutcome { version, ..self.outcome };
         if let Some(WorkloadStep { name, spec: Some(spec), .. }) = &self.step {
             outcome.notes.extend(gateway::grant_notes(view, name, spec));
-            outcome.notes.extend(self.previous.iter().flat_map(|old| gateway::lost_targets(view, old, spec, self.unit)));
+            outcome.notes.extend(
+                self.previous.iter().flat_map(|old| gateway::lost_targets(view, old, spec, self.unit)),
+            );
         }
         outcome.notes.extend(notes);
         outcome

@@ -44,7 +44,8 @@ pub async fn deploy(
 ) -> Result<ReleaseOutcome, Problem> {
     check_request(name, request)?;
     request.workloads.keys().try_for_each(|workload| authorization.check_covers(workload))?;
-    let _locks = server.workload_locks.acquire_all(WorkloadChange::Deploy, request.workloads.keys().collect()).await?;
+    let _locks =
+        server.workload_locks.acquire_all(WorkloadChange::Deploy, request.workloads.keys().collect()).await?;
     let view = server.cluster.view();
     check_cluster(&view, name, request)?;
     let specs = request.workloads.iter().map(|(workload, manifest)| (workload.as_str(), &manifest.spec));
@@ -60,7 +61,10 @@ pub async fn deploy(
         let canary = request.canary.filter(|_| view.workloads.contains_key(workload));
         let manifest = Manifest { canary, ..manifest.clone() };
         let plan = DeployPlan::new(server, authorization, workload, &manifest, consent, DeployUnit::Release);
-        plans.push((workload.clone(), Box::pin(plan).await.map_err(|problem| name_workload(problem, workload))?));
+        plans.push((
+            workload.clone(),
+            Box::pin(plan).await.map_err(|problem| name_workload(problem, workload))?,
+        ));
     }
     plans.rotate_left(1);
 
@@ -75,7 +79,8 @@ pub async fn deploy(
 
     let view = server.cluster.view();
     let Some(record) = view.applications.get(name).and_then(|now| now.releases.get(&release)) else {
-        let detail = format!("release {release} of {name} is committed, but this node has not applied it yet");
+        let detail =
+            format!("release {release} of {name} is committed, but this node has not applied it yet");
         return Err(Problem::new(Code::NotConfirmed, detail).executed(Executed::Unknown));
     };
     let mut seen_notes = BTreeSet::new();
@@ -93,18 +98,27 @@ fn check_request(name: &str, request: &ReleaseManifest) -> Result<(), Problem> {
     let bad_request = |detail: String| Err(Problem::new(Code::BadRequest, detail));
     let ReleaseManifest { workloads, commit, .. } = request;
     if !workloads.get(name).is_some_and(|gateway| gateway.spec.is_gateway()) {
-        return bad_request(format!("the workloads of the application {name} must include a gateway of that name"));
+        return bad_request(format!(
+            "the workloads of the application {name} must include a gateway of that name"
+        ));
     }
     if workloads.len() > WORKLOADS_MAX {
-        return bad_request(format!("too many workloads: {} (the limit is {WORKLOADS_MAX})", workloads.len()));
+        return bad_request(format!(
+            "too many workloads: {} (the limit is {WORKLOADS_MAX})",
+            workloads.len()
+        ));
     }
     let is_plain = |commit: &String| commit.bytes().all(|byte| byte.is_ascii_graphic());
     if commit.as_ref().is_some_and(|commit| commit.len() > COMMIT_BYTES_MAX || !is_plain(commit)) {
-        return bad_request(format!("the commit must have at most {COMMIT_BYTES_MAX} visible ASCII characters"));
+        return bad_request(format!(
+            "the commit must have at most {COMMIT_BYTES_MAX} visible ASCII characters"
+        ));
     }
     for (workload, manifest) in workloads {
         if environment::split(workload).1 != environment::split(name).1 {
-            return bad_request(format!("{workload} and its application {name} are in different environments"));
+            return bad_request(format!(
+                "{workload} and its application {name} are in different environments"
+            ));
         }
         if manifest.canary.is_some() {
             return bad_request(format!("set `canary` for the whole release, and not for {workload}"));

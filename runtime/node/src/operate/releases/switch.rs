@@ -40,7 +40,8 @@ pub async fn switch(
     request: SwitchRequest,
     consent: Consent,
 ) -> Result<SwitchOutcome, Problem> {
-    let kind = if request == SwitchRequest::Promote { WorkloadChange::Promotion } else { WorkloadChange::Rollback };
+    let kind =
+        if request == SwitchRequest::Promote { WorkloadChange::Promotion } else { WorkloadChange::Rollback };
     // A rollback that waits for the locks of a deploy must not undo that deploy.
     let application = super::find(&server.cluster.view(), name)?;
     let _locks = server.workload_locks.acquire_all(kind, application.all_workloads()).await?;
@@ -55,7 +56,9 @@ pub async fn switch(
     let (release, change) = match (request, canary) {
         (SwitchRequest::Promote, Some(release)) => (release, ReleaseChange::Promote { release }),
         (SwitchRequest::Promote, None) => {
-            return refuse(format!("{name} has no canary release: start one with `shardloom deploy DIR --canary 5%`"));
+            return refuse(format!(
+                "{name} has no canary release: start one with `shardloom deploy DIR --canary 5%`"
+            ));
         }
         (SwitchRequest::RollBack(to), Some(_)) if to.is_none_or(|to| to == before) => {
             (before, ReleaseChange::CancelCanary)
@@ -68,7 +71,8 @@ pub async fn switch(
             (release, ReleaseChange::RollBack { release })
         }
     };
-    let (record, running_record) = (find_release(&application, name, release)?, find_release(&application, name, running)?);
+    let (record, running_record) =
+        (find_release(&application, name, release)?, find_release(&application, name, running)?);
     let plans = match change {
         ReleaseChange::CancelCanary => plan_cancellation(authorization, &view, running_record)?,
         _ => plan_activation(authorization, &view, name, release, record)?,
@@ -86,9 +90,15 @@ pub async fn switch(
     Ok(SwitchOutcome { release, before, canary, workloads, notes: notes.collect() })
 }
 
-fn find_release<'a>(application: &'a Application, name: &str, release: u64) -> Result<&'a ReleaseRecord, Problem> {
+fn find_release<'a>(
+    application: &'a Application,
+    name: &str,
+    release: u64,
+) -> Result<&'a ReleaseRecord, Problem> {
     let Some(record) = application.releases.get(&release) else {
-        return refuse(format!("{name} has no release {release}: list its releases with `shardloom releases {name}`"));
+        return refuse(format!(
+            "{name} has no release {release}: list its releases with `shardloom releases {name}`"
+        ));
     };
     Ok(record)
 }
@@ -104,7 +114,8 @@ fn plan_activation(
     let mut plans = Vec::new();
     for (member, id) in &record.versions {
         authorization.check_covers(member)?;
-        let Some(workload) = view.workloads.get(member).filter(|workload| workload.retains(*id)).cloned() else {
+        let Some(workload) = view.workloads.get(member).filter(|workload| workload.retains(*id)).cloned()
+        else {
             return refuse(format!(
                 "release {release} of {name} needs version {} of {member}, which is no longer retained. Nothing was \
                  changed. Choose another release from `shardloom releases {name}`, or deploy its source again",
@@ -135,7 +146,9 @@ fn plan_cancellation(
     let mut plans = Vec::new();
     for (member, id) in &record.versions {
         authorization.check_covers(member)?;
-        if let Some(workload) = view.workloads.get(member).filter(|workload| workload.canary_id() == Some(*id)) {
+        if let Some(workload) =
+            view.workloads.get(member).filter(|workload| workload.canary_id() == Some(*id))
+        {
             plans.push(VersionPlan::rollback(view, Arc::clone(workload), None)?);
         }
     }

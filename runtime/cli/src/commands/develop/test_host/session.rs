@@ -19,8 +19,8 @@ use shardloom_sharding::timers::RunOutcome;
 
 use super::codec::{LineBuilder, LineReader};
 use super::crypto::execute_crypto;
-use super::intl::execute_intl;
 use super::imports::{execute_import, rejection_reply};
+use super::intl::execute_intl;
 use super::project::ProjectWorkload;
 use super::sockets::{TestSockets, change_sockets};
 use super::sql::{SqlContext, TestSql};

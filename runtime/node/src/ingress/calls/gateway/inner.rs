@@ -93,8 +93,7 @@ pub(super) fn dispatch(
             }
         }),
         _ => {
-            let message =
-                "a gateway can use only GET and POST /v1/call/, POST /v1/send/, GET /v1/sent/ and /v1/keys/, and /w/";
+            let message = "a gateway can use only GET and POST /v1/call/, POST /v1/send/, GET /v1/sent/ and /v1/keys/, and /w/";
             Box::pin(async move { Problem::new(Code::UnknownRoute, message).into_response() })
         }
     }
@@ -111,7 +110,10 @@ pub(super) struct Forward {
 
 impl Forward {
     /// Returns `None` for an ordinary response.
-    pub(super) fn from_reply(gateway: &Arc<Workload>, reply: &GuestReply) -> Result<Option<Forward>, Problem> {
+    pub(super) fn from_reply(
+        gateway: &Arc<Workload>,
+        reply: &GuestReply,
+    ) -> Result<Option<Forward>, Problem> {
         let Some(path) = reply.header(FORWARD).filter(|_| (200..300).contains(&reply.status)) else {
             return Ok(None);
         };
