@@ -24,6 +24,7 @@ mod deploy_options;
 pub mod descriptors;
 mod duration;
 mod environment_options;
+mod gateway_links;
 mod global;
 mod hints;
 mod listed_projects;

@@ -42,7 +42,8 @@ pub(crate) struct Project {
     /// The application and environment that [`Project::with_listed`] has resolved this project for.
     #[serde(skip)]
     pub(crate) names: WorkloadNames,
-    /// The grants in `deploy` that a class has by default. A deploy omits those that its component cannot use.
+    /// The grants in `deploy` that a class has by default. A deploy omits those that its component cannot
+    /// use.
     #[serde(skip)]
     pub(crate) sibling_grants: Vec<Grant>,
 }
@@ -144,8 +145,8 @@ impl Project {
         }
     }
 
-    /// Reads and validates the manifest of the project in `directory`. For a class without a manifest, returns
-    /// the project that its application defines.
+    /// Reads and validates the manifest of the project in `directory`. For a class without a manifest,
+    /// returns the project that its application defines.
     pub(crate) fn open(directory: &Path) -> anyhow::Result<Project> {
         let path = directory.join(PROJECT_FILE);
         if !path.exists()

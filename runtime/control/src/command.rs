@@ -1,11 +1,13 @@
 //! The entries of the control log.
 
+mod change_release;
 mod replace_function;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::ids::NodeId;
 
+pub use self::change_release::{ChangeRelease, ReleaseChange, describe_running_canary};
 pub use self::replace_function::ReplaceFunction;
 use crate::audit;
 use crate::author::Author;

@@ -117,7 +117,8 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
     }
 }
 
-/// Returns the level that a workload's name requires. An older node would let its code out of the environment.
+/// Returns the level that a workload's name requires. An older node would let its code out of the
+/// environment.
 pub fn required_by_name(name: &str) -> FormatLevel {
     if name.contains(environment::SEPARATOR) { ENVIRONMENTS } else { LEVEL_MIN }
 }

@@ -50,7 +50,10 @@ pub use audit::{AuditEntry, AuditLog};
 pub use author::Author;
 pub use bootstrap::{BootstrapConfig, JoinPolicy};
 pub use certificates::{CertificateAuthority, CertificateChange, Certificates, Rotation, RotationPhase};
-pub use command::{AuditedCommand, ControlCommand, MoveKeys, ReplaceFunction};
+pub use command::{
+    AuditedCommand, ChangeRelease, ControlCommand, MoveKeys, ReleaseChange, ReplaceFunction,
+    describe_running_canary,
+};
 pub use erasures::{Erasures, workload_of_namespace};
 pub use events::{Event, EventPage, EventRing, ShardMove, ShardRange};
 pub use exclusions::{Exclusions, Labels, LabelsError, QuarantineError, QuarantineRecord, RequiredLabel};

@@ -1,8 +1,8 @@
 //! Applications and their releases. A release names one version of each workload of an application.
 //!
-//! The invariant: an entry that creates a release, or makes one current, leaves every workload of that release
-//! at its version, or changes nothing. A workload can still be changed on its own. The next deploy records
-//! such a mix as a release first, so that a rollback returns to what was running.
+//! The invariant: an entry that creates a release, or makes one current, leaves every workload of that
+//! release at its version, or changes nothing. A workload can still be changed on its own. The next deploy
+//! records such a mix as a release first, so that a rollback returns to what was running.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -39,7 +39,8 @@ impl From<&WorkloadVersion> for VersionId {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReleaseRecord {
-    /// The author, and the time in milliseconds since 1970. `None` for versions that were deployed separately.
+    /// The author, and the time in milliseconds since 1970. `None` for versions that were deployed
+    /// separately.
     pub attribution: Option<(Author, u64)>,
     /// The source commit, for display.
     pub commit: Option<String>,
@@ -59,8 +60,8 @@ pub struct Application {
 }
 
 impl Application {
-    /// Returns the newest release if it is a canary, given the canary version of each workload. It stops being
-    /// one with the last of its canaries, whichever command ends that.
+    /// Returns the newest release if it is a canary, given the canary version of each workload. It stops
+    /// being one with the last of its canaries, whichever command ends that.
     pub fn canary(&self, canary_of: impl Fn(&str) -> Option<VersionId>) -> Option<u64> {
         let (number, newest) = self.releases.last_key_value()?;
         let has_canary = newest.versions.iter().any(|(name, version)| canary_of(name) == Some(*version));

@@ -63,8 +63,8 @@ impl fmt::Display for TokenLimits {
     }
 }
 
-/// `NAME` or `NAME@ENVIRONMENT`, where each part can be a prefix followed by `*`. Without `@`, it matches only
-/// in the default environment. `@*` matches in all of them.
+/// `NAME` or `NAME@ENVIRONMENT`, where each part can be a prefix followed by `*`. Without `@`, it matches
+/// only in the default environment. `@*` matches in all of them.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct WorkloadPattern(String);

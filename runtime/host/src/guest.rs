@@ -7,6 +7,7 @@ use std::time::Instant;
 use shardloom_objects::StateError;
 use shardloom_objects::queries::InvocationKind;
 use shardloom_objects::transaction::Transaction;
+use shardloom_protocol::environment::Names;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use wasmtime_wasi::{WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
@@ -88,6 +89,18 @@ pub(crate) struct Guest {
 }
 
 impl Guest {
+    pub(crate) fn names(&self) -> Names<'_> {
+        Names::new(&self.info.workload, &self.recipients.links)
+    }
+
+    /// Returns the full name of a workload that the guest has named, or the reason for the refusal. Every
+    /// import that takes a workload must use this, because the node knows only full names.
+    pub(crate) fn resolve(&self, name: String) -> Result<String, String> {
+        let full_name = self.names().resolve(&name).map_err(|error| error.to_string())?;
+        let translated = (full_name != name).then(|| full_name.into_owned());
+        Ok(translated.unwrap_or(name))
+    }
+
     /// Resets the per-call state and opens the call's transaction.
     pub(crate) fn start_call(&mut self, request: &Request, transaction: Transaction) {
         self.transaction.open(transaction);

@@ -3,18 +3,17 @@
 use std::fmt;
 use std::sync::Arc;
 
-use shardloom_protocol::environment::{Links, Names};
-
-use crate::guest::Guest;
+use shardloom_protocol::environment::Links;
 
 /// Holds a guest's links, and decides which workloads it may send messages to.
 #[derive(Clone)]
 pub struct Recipients {
     check: Arc<RecipientCheck>,
-    links: Arc<Links>,
+    pub(crate) links: Arc<Links>,
 }
 
-/// Returns the control-log index at which sending to a workload, given by its full name, is known to be allowed.
+/// Returns the control-log index at which sending to a workload, given by its full name, is known to be
+/// allowed.
 type RecipientCheck = dyn Fn(&str) -> Result<u64, RecipientError> + Send + Sync;
 
 /// The reason why a guest cannot send to a workload. The text is shown to the guest.
@@ -41,20 +40,6 @@ impl Recipients {
     /// Returns the control-log index at which sending to `workload` is known to be allowed.
     pub fn check(&self, workload: &str) -> Result<u64, RecipientError> {
         (self.check)(workload)
-    }
-}
-
-impl Guest {
-    pub(crate) fn names(&self) -> Names<'_> {
-        Names::new(&self.info.workload, &self.recipients.links)
-    }
-
-    /// Returns the full name of a workload that the guest has named, or the reason for the refusal. Every
-    /// import that takes a workload must use this, because the node knows only full names.
-    pub(crate) fn resolve(&self, name: String) -> Result<String, String> {
-        let full_name = self.names().resolve(&name).map_err(|error| error.to_string())?;
-        let translated = (full_name != name).then(|| full_name.into_owned());
-        Ok(translated.unwrap_or(name))
     }
 }
 

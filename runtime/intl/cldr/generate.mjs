@@ -10,8 +10,9 @@ import { readFileSync, readdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
 const modules = join(process.argv[2], "node_modules");
+/** @param {string} path */
 const read = (path) => JSON.parse(readFileSync(join(modules, path), "utf8"));
-const STYLES = ["full", "long", "medium", "short"];
+const STYLES = /** @type {const} */ (["full", "long", "medium", "short"]);
 /** The fields that can be appended to a pattern: their letter, and their names in `appendItems` and in `dateFields.json`. */
 const APPENDED = [
   ["G", "Era", "era"],
@@ -26,12 +27,22 @@ const APPENDED = [
 ];
 const SYMBOLS = ["decimal", "group", "currencyDecimal", "currencyGroup", "percentSign", "plusSign", "minusSign", "exponential", "nan"];
 
-/** Some patterns come with a numbering system for one field, which ECMA-402 overrides. */
-const textOf = (pattern) => pattern._value ?? pattern;
+/**
+ * Some patterns come with a numbering system for one field, which ECMA-402 overrides.
+ * @param {string | { _value: string }} pattern
+ */
+const textOf = (pattern) => (typeof pattern === "string" ? pattern : pattern._value);
 
-/** Returns the pattern that joins a date and a time. ICU resolves its inheritance differently than CLDR's JSON files do. */
+/**
+ * Returns the pattern that joins a date and a time. ICU resolves its inheritance differently than CLDR's JSON files do.
+ * @param {string} locale
+ * @param {string} calendar
+ * @param {(typeof STYLES)[number]} dateStyle
+ */
 function glueOf(locale, calendar, dateStyle) {
+  /** @param {Intl.DateTimeFormatOptions} options */
   const format = (options) => new Intl.DateTimeFormat(locale, { calendar, timeZone: "UTC", ...options }).formatToParts(1e12);
+  /** @param {Intl.DateTimeFormatOptions} options */
   const text = (options) => format(options).map(({ value }) => value).join("");
   const both = text({ dateStyle, timeStyle: "short" });
   const glue = both.replace(text({ dateStyle }), "{1}").replace(text({ timeStyle: "short" }), "{0}");
@@ -39,6 +50,10 @@ function glueOf(locale, calendar, dateStyle) {
   return glue.replace(/[A-Za-z']+/g, (word) => (word === "'" ? "''" : `'${word.replaceAll("'", "''")}'`));
 }
 
+/**
+ * @param {string} directory
+ * @param {string} calendar
+ */
 function dateEntries(directory, calendar) {
   const [name, source] = calendar === "gregory" ? ["gregorian", "cldr-dates-full"] : [calendar, `cldr-cal-${calendar}-full`];
   const data = read(`${source}/main/${directory}/ca-${name}.json`).main[directory].dates.calendars[name];
@@ -56,10 +71,12 @@ function dateEntries(directory, calendar) {
   ].map(([key, value]) => [`${calendar}/${key}`, value]);
 }
 
+/** @param {string} directory */
 function numberEntries(directory) {
   const { numbers } = read(`cldr-numbers-full/main/${directory}/numbers.json`).main[directory];
   const { currencies } = read(`cldr-numbers-full/main/${directory}/currencies.json`).main[directory].numbers;
   const systems = Object.keys(numbers).flatMap((key) => /^symbols-numberSystem-(\w+)$/.exec(key)?.[1] ?? []);
+  /** @param {string} system */
   const ofSystem = (system) => [
     ...SYMBOLS.map((name) => [name, numbers[`symbols-numberSystem-${system}`][name]]),
     ["decimalPattern", numbers[`decimalFormats-numberSystem-${system}`].standard],
@@ -79,13 +96,17 @@ function numberEntries(directory) {
 const { effectiveCoverageLevels: coverage } = read("cldr-core/coverageLevels.json");
 const directories = readdirSync(join(modules, "cldr-dates-full/main"));
 
-/** Returns the directory that has a tag's data. For example, `zh-TW` is in `zh-Hant`, and `en-US` is in `en`. */
+/**
+ * Returns the directory that has a tag's data. For example, `zh-TW` is in `zh-Hant`, and `en-US` is in `en`.
+ * @param {string} tag
+ */
 function directoryOf(tag) {
   const { language, script, region } = new Intl.Locale(tag).maximize();
   const candidates = [tag, `${language}-${script}-${region}`, `${language}-${script}`, `${language}-${region}`, language];
-  return candidates.find((name) => directories.includes(name));
+  return candidates.find((name) => directories.includes(name)) ?? "";
 }
 
+/** @param {string} tag */
 function entriesOf(tag) {
   const directory = directoryOf(tag);
   const { calendar, hourCycle } = new Intl.DateTimeFormat(tag, { hour: "numeric" }).resolvedOptions();
@@ -94,7 +115,11 @@ function entriesOf(tag) {
   return { calendar, hourCycle, gmtFormat, hourFormat, ...Object.fromEntries([...dates, ...numberEntries(directory)]) };
 }
 
-/** Returns the entries that differ from a base. `null` removes an entry. */
+/**
+ * Returns the entries that differ from a base. `null` removes an entry.
+ * @param {Record<string, unknown>} base
+ * @param {Record<string, unknown>} entries
+ */
 function changes(base, entries) {
   const keys = Object.keys({ ...base, ...entries }).filter((key) => base[key] !== entries[key]);
   return JSON.stringify(Object.fromEntries(keys.map((key) => [key, entries[key] ?? null])));
@@ -111,7 +136,7 @@ const lines = ["# Generated by generate.mjs from Unicode CLDR, which is under th
 for (const tag of ["en", ...tags.filter((tag) => tag !== "en")]) {
   const entries = entriesOf(tag);
   const related = [...written.keys()].filter((base) => ["-", "en", tag.split("-")[0]].includes(base.split("-")[0] || "-"));
-  const candidates = related.map((base) => `${tag} ${base} ${changes(written.get(base), entries)}`);
+  const candidates = related.map((base) => `${tag} ${base} ${changes(written.get(base) ?? {}, entries)}`);
   lines.push(candidates.reduce((shortest, line) => (line.length < shortest.length ? line : shortest)));
   written.set(tag, entries);
 }

@@ -69,6 +69,7 @@ pub mod timer_scan;
 pub mod timer_scheduler;
 pub mod timers;
 pub mod trace;
+mod traced_rows;
 pub mod transaction;
 pub mod unexpired;
 pub mod waits;

@@ -5,8 +5,7 @@
 //! +-----+---------+-------+--------------+-------------+------+----------+---------------+-------------+-----
 //! | 'W' | version | flags | request u128 | growth: i64 | n u8 | workload | [n u32 reply] | changes u32 | ...
 //! +-----+---------+-------+--------------+-------------+------+----------+---------------+-------------+-----
-//! change:  key bytes u16 | value bytes u32, or 2^32 - 1 for a removal | key | value
-//! ```
+//! change:  key bytes u16 | value bytes u32, or 2^32 - 1 for a removal | key | value ```
 //!
 //! Integers are little-endian. The reply is present if bit 0 of the flags is set, and all other bits must
 //! be 0. *Growth* is the number of bytes that the batch adds to the workload's state on this shard. The

@@ -22,8 +22,8 @@ pub struct GatewayCaller {
 }
 
 impl GatewayCaller {
-    /// Returns the caller name that the components of `workload` see. A visitor has none, because classes take
-    /// a name as proof of a login. Handlers store the name, so a change of links must not affect it.
+    /// Returns the caller name that the components of `workload` see. A visitor has none, because classes
+    /// take a name as proof of a login. Handlers store the name, so a change of links must not affect it.
     pub fn name(&self, workload: &str) -> Option<String> {
         (!self.subject.is_empty())
             .then(|| format!("{CALLER_PREFIX}{}/{}", relative_name(workload, &self.gateway), self.subject))

@@ -1,8 +1,8 @@
 //! Golden test for level 12: its commands and its snapshot sections.
 
 use shardloom_control::level::FormatLevel;
-use shardloom_control::operations::{ChangeRelease, RaiseLevel, ReleaseChange, RemoveWorkload};
-use shardloom_control::{Author, ControlCommand, Labels, RestoreChange};
+use shardloom_control::operations::{RaiseLevel, RemoveWorkload};
+use shardloom_control::{Author, ChangeRelease, ControlCommand, Labels, ReleaseChange, RestoreChange};
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;

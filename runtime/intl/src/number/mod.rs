@@ -264,9 +264,7 @@ impl Format for NumberFormat {
     fn format(&self, values: &[String]) -> Result<Vec<Pair>, Error> {
         let [value] = exactly(values)?;
         let (number, signed, operands) = match Number::parse(value)? {
-            Number::NotANumber => {
-                (Parts(vec![pair("nan", self.symbols.get("nan")?)]), Decimal::from(0), None)
-            }
+            Number::Nan => (Parts(vec![pair("nan", self.symbols.get("nan")?)]), Decimal::from(0), None),
             Number::Infinite(sign) => {
                 (Parts(vec![pair("infinity", "∞")]), Decimal::from(1).with_sign(sign), None)
             }

@@ -23,13 +23,13 @@ const MODES: [(&str, SignedRoundingMode); 9] = [
 pub(crate) enum Number {
     Finite(Decimal),
     Infinite(Sign),
-    NotANumber,
+    Nan,
 }
 
 impl Number {
     pub(crate) fn parse(text: &str) -> Result<Number, Error> {
         let (digits, exponent) = match text {
-            "NaN" => return Ok(Number::NotANumber),
+            "NaN" => return Ok(Number::Nan),
             "Infinity" => return Ok(Number::Infinite(Sign::None)),
             "-Infinity" => return Ok(Number::Infinite(Sign::Negative)),
             _ => text.split_once(['e', 'E']).unwrap_or((text, "0")),

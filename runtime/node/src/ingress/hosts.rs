@@ -6,12 +6,9 @@ use axum::http::{Uri, header};
 use ipnet::IpNet;
 use shardloom_api::calls::RESOURCE_METADATA_PREFIX;
 
-use super::calls::login::workload_from_path;
 use super::forwarded::ForwardingInfo;
+use super::paths::{WEB_PREFIX, workload_from_path};
 use crate::view::View;
-
-/// The path prefix for wasi:http components. The path after the workload's name belongs to the component.
-pub(super) const WEB_PREFIX: &str = "/w/";
 
 /// Marks a request that was routed by host, so that its workload is mounted at the root.
 #[derive(Debug, Clone)]

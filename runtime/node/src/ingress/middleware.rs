@@ -16,10 +16,11 @@ use tower::Service;
 
 use super::auth::PublicPaths;
 use super::calls::error_headers::ErrorHeaders;
-use super::calls::{self, CALL_PREFIX, conformance, gateway, grpc, headers};
+use super::calls::{self, conformance, gateway, grpc, headers};
 use super::connection::RemoteAddr;
 use super::cross_origin::{self, CorsRoutes};
-use super::hosts::{self, WEB_PREFIX};
+use super::hosts;
+use super::paths::{CALL_PREFIX, WEB_PREFIX};
 use crate::server::NodeServer;
 
 /// The service that handles all client requests. Cheap to clone.

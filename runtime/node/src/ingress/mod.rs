@@ -20,6 +20,7 @@ mod dashboard;
 mod forwarded;
 mod hosts;
 pub mod middleware;
+mod paths;
 pub(crate) mod peer_api;
 pub mod routes;
 mod serve;

@@ -16,8 +16,9 @@ use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
 use super::admin_api::health::health_response;
-use super::calls::{CALL_PREFIX, grpc};
+use super::calls::grpc;
 use super::connection::{self, TlsMode};
+use super::paths::CALL_PREFIX;
 use super::serve::connection_limits;
 use crate::config::NodeConfig;
 use crate::problem::{Code, Problem};

@@ -8,7 +8,8 @@ use crate::state::StateError;
 use crate::timers::{MESSAGES, due_until, parse_due_row};
 
 impl TestHost {
-    /// Removes the messages to other workloads for which `route` returns a receiver, and returns them in order.
+    /// Removes the messages to other workloads for which `route` returns a receiver, and returns them in
+    /// order.
     pub fn take_outgoing<T>(&mut self, route: impl Fn(&str) -> Option<T>) -> Vec<(T, SentMessage)> {
         let mut taken = Vec::new();
         self.outgoing.retain(|(_, PendingMessage { workload, sent })| {
@@ -24,8 +25,8 @@ impl TestHost {
         self.write(inbox::enqueue(&*self.rows, vec![inbox::to_incoming(sender, message)], self.now)?.writes)
     }
 
-    /// Returns the earliest time after now at which a timer or the retry of a message is due, or `deadline` if
-    /// that is earlier.
+    /// Returns the earliest time after now at which a timer or the retry of a message is due, or `deadline`
+    /// if that is earlier.
     pub fn next_due(&self, deadline: u64) -> u64 {
         let mut times =
             self.rows.0.range(due_until(deadline)).filter_map(|(row, _)| Some(parse_due_row(row)?.0));

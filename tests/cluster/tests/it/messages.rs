@@ -134,7 +134,8 @@ fn check_crashes(scope: &str) {
 /// Body sizes around the limits of a timer's body, of an ordinary row, and of a message.
 const LARGE_BYTES: [usize; 5] = [1 << 20, (48 << 10) + 1, 10, 60 << 10, 300_000];
 
-/// Sends a body of each size to `to`, alternately from a handler and from the CLI. Returns the expected notes.
+/// Sends a body of each size to `to`, alternately from a handler and from the CLI. Returns the expected
+/// notes.
 fn send_large_messages(cluster: &Cluster, to: &str, first_sender: usize) -> Result<String> {
     let mut notes = String::new();
     for (number, bytes) in LARGE_BYTES.into_iter().enumerate() {

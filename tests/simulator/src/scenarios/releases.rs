@@ -1,5 +1,5 @@
-//! Two operators deploy, promote and roll back an application, and kill some of their commands, while a client
-//! calls its classes through the gateway. Every node must always run one whole release.
+//! Two operators deploy, promote and roll back an application, and kill some of their commands, while a
+//! client calls its classes through the gateway. Every node must always run one whole release.
 
 use std::fs;
 use std::process::Stdio;

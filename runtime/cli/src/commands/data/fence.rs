@@ -7,7 +7,7 @@ use shardloom_api::{Code, workloads};
 
 use crate::application_members::{ApplicationFlag, Member, Members, change_including_shared, format_names};
 use crate::client::{Client, ClientError};
-use crate::commands::deployment::gateway_links::GatewayLinks;
+use crate::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::request::LONG_TIMEOUT;
 

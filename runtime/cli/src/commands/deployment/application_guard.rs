@@ -7,8 +7,8 @@ use shardloom_protocol::environment::{Names, qualify, split};
 use shardloom_protocol::workload::WorkloadSpec;
 
 use super::application::BuiltWorkload;
-use super::gateway_links::list_workloads;
 use crate::client::Client;
+use crate::gateway_links::list_workloads;
 use crate::prompt::require_consent;
 
 pub(super) const COPY_ADVICE: &str =

@@ -5,7 +5,6 @@ mod application_guard;
 mod consent;
 pub(super) mod deploy;
 pub(super) mod differences;
-pub(super) mod gateway_links;
 mod label_notice;
 pub(super) mod promote;
 pub(super) mod releases;

@@ -6,9 +6,9 @@ use shardloom_api::workloads::{ROLL_BACK, RollBackQuery, VersionChange};
 
 use super::consent::with_consent;
 use super::differences;
-use super::gateway_links::GatewayLinks;
 use super::releases::{find_application, format_versions, print_notes};
 use crate::client::{Client, LONG_TIMEOUT};
+use crate::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::output;
 

@@ -13,9 +13,9 @@ use shardloom_api::text::decode;
 use shardloom_api::workloads;
 use shardloom_protocol::durable_objects::worker_of;
 
-use super::gateway_links::GatewayLinks;
 use crate::application_members::ApplicationFlag;
 use crate::client::{Client, LONG_TIMEOUT};
+use crate::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::output::print_stderr;
 use crate::table::{Align, Table};

@@ -6,8 +6,8 @@ use std::process::Command;
 /// The number of digits that identify a commit in any practical repository.
 const COMMIT_DIGITS: usize = 12;
 
-/// Returns the commit of a project, with the suffix `-dirty` if its directory has uncommitted changes. Returns
-/// `None` if git is not installed, or the directory is not part of a commit.
+/// Returns the commit of a project, with the suffix `-dirty` if its directory has uncommitted changes.
+/// Returns `None` if git is not installed, or the directory is not part of a commit.
 pub(super) fn source_commit(directory: &Path) -> Option<String> {
     let git = |arguments: &[&str]| {
         let output = Command::new("git").args(arguments).current_dir(directory).output().ok()?;

@@ -9,9 +9,9 @@ use shardloom_api::workloads::{STATE, State, UNDEPLOY, UndeployQuery};
 use shardloom_api::{messages, secrets, timers};
 
 use super::consent::with_consent;
-use super::gateway_links::GatewayLinks;
 use crate::application_members::{ApplicationFlag, Members};
 use crate::client::{Client, ClientError, LONG_TIMEOUT, SHORT_TIMEOUT};
+use crate::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::operation_client;
 use crate::prompt::PromptMode;

@@ -15,7 +15,7 @@ use shardloom_api::{Code, workloads};
 
 use crate::application_members::{ApplicationFlag, Members};
 use crate::client::{Client, ClientError, SHORT_TIMEOUT};
-use crate::commands::deployment::gateway_links::GatewayLinks;
+use crate::gateway_links::GatewayLinks;
 use crate::global::Global;
 use crate::terminal::{LineStyle, colorize};
 use crate::{node_selector, output};

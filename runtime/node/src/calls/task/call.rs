@@ -25,6 +25,9 @@ use crate::calls::state_handles::StateHandle;
 use crate::telemetry::traces::CallSpan;
 use crate::view::{View, Workload};
 
+/// The header that identifies a caller other than a client to the guest.
+pub const FROM_HEADER: &str = "shardloom-from";
+
 /// A call in a task's queue.
 #[derive(Debug)]
 pub struct QueuedCall {

@@ -14,12 +14,11 @@ use shardloom_protocol::objects::ObjectCommand;
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::AllRules;
 
-use super::call::{AuthorizedCall, CallContext};
+use super::call::{AuthorizedCall, CallContext, FROM_HEADER};
 use super::gate::LogEffect;
 use super::query::read_only_message;
 use super::reply::{CallCompletion, empty_reply, state_deleted_problem};
 use super::residents::flush_call::is_flush;
-use super::timer::FROM_HEADER;
 use super::warm_instance::{GuestRun, to_host_request};
 use super::write::CallChanges;
 use super::{ShardTask, earlier_attempts, erasure, expiry, staged_restore};

@@ -67,6 +67,7 @@ use shardloom_threads::stages;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::TaskTracker;
 
+pub use self::call::FROM_HEADER;
 pub use self::call::QueuedCall;
 use self::call::{CallContext, CallParts, StoredCallRecord};
 use self::commit_latency::CommitLatency;
@@ -81,7 +82,7 @@ use self::queue::CallReceiver;
 use self::reply::CallCompletion;
 pub use self::reply::state_deleted_problem;
 use self::residents::Residents;
-pub use self::timer::{FROM_HEADER, http_target};
+pub use self::timer::http_target;
 pub use self::warm_instance::{QUERY_TIMEOUT, WarmInstance, call_duration_max};
 use super::follow_up::FollowUp;
 use super::outcome::CallOutcome;

@@ -19,13 +19,12 @@ use shardloom_sharding::ids::{NodeId, Position};
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::ShardTask;
-use super::call::AuthorizedCall;
+use super::call::{AuthorizedCall, FROM_HEADER};
 use super::expiry::expire_for_query;
 use super::gate::LogEffect;
 use super::query_lock::ObjectLock;
 use super::reply::CallCompletion;
 use super::reply::empty_reply;
-use super::timer::FROM_HEADER;
 use super::warm_instance::{GuestRun, to_host_request};
 use super::write::WriteOrder;
 use crate::calls::outcome::CallOutcome;

@@ -22,7 +22,8 @@ use tokio::sync::{MutexGuard, Notify, OwnedRwLockWriteGuard, RwLock, RwLockReadG
 use crate::calls::request::CallKind;
 use crate::view::Workload;
 
-/// The maximum number of concurrent queries per object and tier: as many CPUs as a node can spare for one key.
+/// The maximum number of concurrent queries per object and tier: as many CPUs as a node can spare for one
+/// key.
 const READERS_MAX: usize = 8;
 
 /// The origin of a query, which decides the resources that it uses.

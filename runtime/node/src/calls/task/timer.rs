@@ -22,7 +22,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use shardloom_sharding::timers::{RunOutcome, order_writes};
 
 use super::ShardTask;
-use super::call::{AuthorizedCall, CallContext, StoredCallRecord};
+use super::call::{AuthorizedCall, CallContext, FROM_HEADER, StoredCallRecord};
 use super::failure_report::{StoredCall, describe_failure};
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
@@ -35,8 +35,6 @@ use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 use crate::view::Workload;
 
-/// The header that identifies a caller other than a client to the guest.
-pub const FROM_HEADER: &str = "shardloom-from";
 /// The URI authority that an HTTP component sees in calls that no client made.
 const AUTHORITY: &str = "shardloom";
 /// The lowest status with which an HTTP component rejects a call.

@@ -18,14 +18,13 @@ use shardloom_sharding::protocol::messages::ShardEpoch;
 use tokio::sync::Notify;
 
 use super::ShardTask;
-use super::call::{AuthorizedCall, CallContext};
+use super::call::{AuthorizedCall, CallContext, FROM_HEADER};
 use super::event_link::EventLink;
 use super::instances::ObservedState;
 use super::request_gate::RequestGate;
 use super::residents::PendingTimeouts;
 use super::residents::flush_call::{FLUSH_TIMEOUT, is_flush};
 use super::residents::last_call::{LastCall, Timeouts};
-use super::timer::FROM_HEADER;
 use crate::calls::failure_codes;
 use crate::calls::other_objects::GuestEgress;
 use crate::calls::outcome::{self, Waiter};

@@ -11,9 +11,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::Frame;
 
-use super::CALL_PREFIX;
 use super::live::upgrade;
-use crate::ingress::hosts::WEB_PREFIX;
+use crate::ingress::paths::{CALL_PREFIX, WEB_PREFIX};
 use crate::problem::{Code, Problem};
 
 /// Rejects requests that two HTTP implementations could interpret differently, and requests for unsupported

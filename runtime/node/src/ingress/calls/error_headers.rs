@@ -10,7 +10,7 @@ use shardloom_api::calls::RESOURCE_METADATA_PREFIX;
 use super::login;
 use super::web::is_preflight;
 use crate::ingress::cross_origin::PREFLIGHT_MAX_AGE;
-use crate::ingress::hosts::WEB_PREFIX;
+use crate::ingress::paths::{WEB_PREFIX, workload_from_path};
 use crate::problem::NodeResponseMarker;
 use crate::server::NodeServer;
 use crate::view::{View, Workload};
@@ -38,7 +38,7 @@ impl ErrorHeaders {
         let path = request.uri().path();
         let resource_path = path.strip_prefix(RESOURCE_METADATA_PREFIX).unwrap_or(path);
         let origin = request.headers().get(header::ORIGIN).filter(|_| resource_path.starts_with(WEB_PREFIX));
-        let workload = view.workloads.get(&*login::workload_from_path(resource_path)?.0);
+        let workload = view.workloads.get(&*workload_from_path(resource_path)?.0);
         let login = workload
             .and_then(|workload| workload.issuer())
             .and_then(|_| login::challenge_parameter(server, view, request));

@@ -1,32 +1,20 @@
 //! OAuth protected resource metadata (RFC 9728). A rejection points to a metadata URL, which names the issuer
 //! of the workload's tokens.
 
-use std::borrow::Cow;
 use std::sync::Arc;
 
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
-use percent_encoding::percent_decode_str;
 use shardloom_api::calls::{RESOURCE_METADATA_PREFIX, ResourceMetadata};
 
-use super::CALL_PREFIX;
-use super::messages::{SEND_PREFIX, SENT_PREFIX};
 use crate::ingress::forwarded::ForwardingInfo;
-use crate::ingress::hosts::{RoutedByHost, WEB_PREFIX, authority_of, normalize_host};
+use crate::ingress::hosts::{RoutedByHost, authority_of, normalize_host};
+use crate::ingress::paths::workload_from_path;
 use crate::problem::{Code, NodeResponseMarker, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
-
-/// Returns the decoded workload name in a path, and the path up to and including that name.
-pub(crate) fn workload_from_path(path: &str) -> Option<(Cow<'_, str>, &str)> {
-    let prefix = [WEB_PREFIX, CALL_PREFIX, SEND_PREFIX, SENT_PREFIX]
-        .into_iter()
-        .find(|prefix| path.starts_with(prefix))?;
-    let name = path[prefix.len()..].split('/').next().unwrap_or_default();
-    Some((percent_decode_str(name).decode_utf8().ok()?, &path[..prefix.len() + name.len()]))
-}
 
 /// Returns the URL as the client sees it, split into the root and the path with its query string.
 fn external_url(server: &NodeServer, view: &View, request: &Request, path: &str) -> Option<(String, String)> {

@@ -20,7 +20,6 @@ use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::messages::SentStatus;
 use tokio::time::Instant;
 
-use super::login::workload_from_path;
 use super::web::key;
 use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond, workload_name};
 use crate::access::{RunRequest, Trigger, check_access};
@@ -29,14 +28,10 @@ use crate::calls::request::CallKind;
 use crate::ingress::admin_request::{AdminRequest, parse_query};
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::ingress::forwarded;
+use crate::ingress::paths::{SEND_PREFIX, SENT_PREFIX, workload_from_path};
 use crate::objects::messages::{listing, sent};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-
-/// The path prefix for sending messages.
-pub(crate) const SEND_PREFIX: &str = "/v1/send/";
-/// The path prefix for checking a message's status.
-pub(crate) const SENT_PREFIX: &str = "/v1/sent/";
 
 /// `POST /v1/send/{workload}/{key}?method=NAME`
 pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Response {

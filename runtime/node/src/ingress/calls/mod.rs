@@ -52,15 +52,12 @@ use crate::calls::records::current_interval;
 use crate::calls::records::version_counts::SERVER_ERROR_STATUS_MIN;
 use crate::calls::request::{CallKind, CallRequest};
 use crate::config::limits::{Limits, Timings};
+use crate::ingress::paths::CALL_PREFIX;
 use crate::problem::{Code, INVALID_TOKEN, Problem};
 use crate::server::NodeServer;
 use crate::telemetry::traces::CallSpan;
 use crate::telemetry::workload_metrics::STATUS_5XX;
 use crate::view::{View, Workload};
-
-/// The path prefix for calls. The rest of the path is parsed manually, since a key may contain any character,
-/// percent-encoded.
-pub const CALL_PREFIX: &str = "/v1/call/";
 
 /// Total time allowed for reading a body. Enough to upload the largest body over a mobile connection.
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(600);

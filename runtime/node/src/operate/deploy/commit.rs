@@ -149,7 +149,8 @@ impl Attempt<'_> {
         if !usage::is_comparable(&view, name, spec) {
             return usage::guard_placement_change(server, name, spec, change.clone()).await;
         }
-        // Without state, earlier versions keep their function, so that a rollback can undo a bad first choice.
+        // Without state, earlier versions keep their function, so that a rollback can undo a bad first
+        // choice.
         let is_canary = matches!(
             change,
             ControlCommand::ChangeVersion(ChangeVersion { change: VersionChange::Canary { .. }, .. })

@@ -5,7 +5,7 @@ use shardloom_host::site::Site;
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::workload::WorkloadSpec;
 
-use super::plan::DeployUnit;
+use super::DeployUnit;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::{View, Workload};

@@ -34,7 +34,7 @@ use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use self::activation::check_hosts;
-use self::plan::{DeployOutcome, DeployPlan, DeployUnit};
+use self::plan::{DeployOutcome, DeployPlan};
 use super::guard::Consent;
 use crate::access::AuthorizedAction;
 use crate::admission;
@@ -61,6 +61,14 @@ pub struct ValidationReport {
     pub confirmed_by: Vec<NodeId>,
     /// Warnings for the user.
     pub notes: Vec<String>,
+}
+
+/// The unit that a command deploys.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DeployUnit {
+    Workload,
+    /// In a release, a workload that does not change needs no canary.
+    Release,
 }
 
 /// The shards that a new version runs on.

@@ -15,8 +15,8 @@ use super::commit::WorkloadStep;
 use super::differences::differences;
 use super::inheritance::{self, ResolvedDeploy};
 use super::{
-    Rollout, ValidationReport, activation, check_spec, gateway, history, labels, migrations, removed_methods,
-    timed_out_locally, validate_until,
+    DeployUnit, Rollout, ValidationReport, activation, check_spec, gateway, history, labels, migrations,
+    removed_methods, timed_out_locally, validate_until,
 };
 use crate::access::AuthorizedAction;
 use crate::operate::guard::{Consent, GuardedChange};
@@ -49,14 +49,6 @@ pub struct VersionDiff {
     /// The previously current version.
     pub version: u64,
     pub differences: Vec<Difference>,
-}
-
-/// The unit that a command deploys.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DeployUnit {
-    Workload,
-    /// In a release, a workload that does not change needs no canary.
-    Release,
 }
 
 /// A deploy that has passed all checks, and that all live nodes have compiled.

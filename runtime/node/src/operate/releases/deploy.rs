@@ -4,15 +4,14 @@ use std::collections::BTreeSet;
 
 use shardloom_api::applications::ReleaseManifest;
 use shardloom_api::manifest::Manifest;
-use shardloom_control::ControlOutcome;
 use shardloom_control::level::RELEASES;
-use shardloom_control::operations::{ReleaseChange, describe_running_canary};
+use shardloom_control::{ControlOutcome, ReleaseChange, describe_running_canary};
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::environment;
 
 use crate::access::AuthorizedAction;
-use crate::operate::deploy::commit;
-use crate::operate::deploy::plan::{DeployOutcome, DeployPlan, DeployUnit};
+use crate::operate::deploy::plan::{DeployOutcome, DeployPlan};
+use crate::operate::deploy::{DeployUnit, commit};
 use crate::operate::guard::Consent;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;

@@ -1,14 +1,13 @@
-//! Changes all workloads of an application with one control log entry. Each workload passes the same checks as
-//! when it is changed on its own.
+//! Changes all workloads of an application with one control log entry. Each workload passes the same checks
+//! as when it is changed on its own.
 
 pub mod deploy;
 pub mod switch;
 
 use std::sync::Arc;
 
-use shardloom_control::ControlCommand;
-use shardloom_control::operations::{ChangeRelease, ReleaseChange};
 use shardloom_control::releases::Application;
+use shardloom_control::{ChangeRelease, ControlCommand, ReleaseChange};
 
 use crate::problem::{Code, Problem};
 use crate::view::View;

@@ -2,8 +2,8 @@
 
 use std::sync::Arc;
 
-use shardloom_control::operations::{ReleaseChange, describe_running_canary};
 use shardloom_control::releases::{Application, ReleaseRecord};
+use shardloom_control::{ReleaseChange, describe_running_canary};
 
 use crate::access::AuthorizedAction;
 use crate::operate::guard::Consent;

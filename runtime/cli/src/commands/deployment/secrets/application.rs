@@ -57,7 +57,8 @@ impl ApplicationSecrets {
     fn gets_new(&self, member: &Member) -> bool {
         let has_durable_objects =
             member.deployment.as_ref().is_some_and(|workload| workload.spec.has_durable_objects());
-        !member.is_former && !(has_durable_objects && self.members.is_worker_objects(member))
+        let inherits = has_durable_objects && self.members.is_worker_objects(member);
+        !member.is_former && !inherits
     }
 }
 

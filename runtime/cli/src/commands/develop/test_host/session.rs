@@ -73,8 +73,8 @@ impl TestSession {
         }
     }
 
-    /// Checks that the project grants access to the workload that its code calls `name`. Outside of a project,
-    /// everything is granted.
+    /// Checks that the project grants access to the workload that its code calls `name`. Outside of a
+    /// project, everything is granted.
     fn check_grant(&self, grant: fn(String) -> Grant, action: &str, name: &str) -> Result<(), String> {
         let Some(project) = &self.project else { return Ok(()) };
         let full_name = project.names().resolve(name).map_err(|error| error.to_string())?;

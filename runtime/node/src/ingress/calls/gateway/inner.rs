@@ -13,9 +13,10 @@ use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::gateway::GatewayCaller;
 
 use crate::ingress::calls::live::queries;
-use crate::ingress::calls::messages::{self, SEND_PREFIX, SENT_PREFIX};
-use crate::ingress::calls::{self, CALL_PREFIX, WrittenBy, headers, web};
-use crate::ingress::hosts::{RoutedByHost, WEB_PREFIX};
+use crate::ingress::calls::messages;
+use crate::ingress::calls::{self, WrittenBy, headers, web};
+use crate::ingress::hosts::RoutedByHost;
+use crate::ingress::paths::{CALL_PREFIX, SEND_PREFIX, SENT_PREFIX, WEB_PREFIX};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::Workload;
@@ -67,8 +68,8 @@ pub(super) fn caller<'a>(
     }))
 }
 
-/// Handles a request as `caller`. It must have the extension [`WrittenBy`]. Paths are not normalized, so a key
-/// cannot select another route.
+/// Handles a request as `caller`. It must have the extension [`WrittenBy`]. Paths are not normalized, so a
+/// key cannot select another route.
 pub(super) fn dispatch(
     server: Arc<NodeServer>,
     caller: Arc<GatewayCaller>,

@@ -123,7 +123,8 @@ impl TestSessions {
         Ok(())
     }
 
-    /// Starts the call of a pending message or, if there is none, of the next timer that is due by `deadline`.
+    /// Starts the call of a pending message or, if there is none, of the next timer that is due by
+    /// `deadline`.
     fn begin_next_call(&mut self, deadline: u64) -> anyhow::Result<LineBuilder> {
         ensure!(self.members.values().all(|session| session.call.is_none()), "a call is in progress");
         let mut now = self.session()?.host.now();

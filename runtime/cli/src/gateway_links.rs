@@ -8,7 +8,7 @@ use crate::output;
 pub(crate) struct GatewayLinks {
     pub(crate) is_gateway: bool,
     /// The workloads that it calls, if it is a gateway.
-    pub(super) targets: Vec<String>,
+    pub(crate) targets: Vec<String>,
 }
 
 impl GatewayLinks {
@@ -50,6 +50,6 @@ impl GatewayLinks {
 }
 
 /// Returns the deployed workloads, as far as the token can list them.
-pub(super) fn list_workloads(client: &Client) -> Vec<Workload> {
+pub(crate) fn list_workloads(client: &Client) -> Vec<Workload> {
     client.read(&LIST).map(|list| list.value).unwrap_or_default()
 }
