@@ -99,9 +99,10 @@ impl Project {
     fn environment(&self, name: Option<&str>) -> anyhow::Result<Option<&EnvironmentOptions>> {
         let Some(name) = name else { return Ok(None) };
         let known = Vec::from_iter(self.environments.keys().map(String::as_str)).join(", ");
+        let advice = format!("omit --env for production. For a new, empty copy, add the table [env.{name}]");
         match self.environments.get(name) {
-            None if known.is_empty() => bail!("unknown environment {name}: add the table [env.{name}]"),
-            None => bail!("unknown environment {name}: use one of {known}, or add the table [env.{name}]"),
+            None if known.is_empty() => bail!("unknown environment {name}: {advice}"),
+            None => bail!("unknown environment {name}: use one of {known}, or {advice}"),
             options => Ok(options),
         }
     }

@@ -4,8 +4,8 @@
 const ADVICE = {
   "HTTP-request-denied": ({ host }) => `no grant allows it. Deploy with --grant http:${host}, or add "http:${host}" to grants in shardloom.toml. The grant http:public allows every public host`,
   "destination-IP-prohibited": ({ host }) =>
-    `the grants http:public and http:*.DOMAIN reach only public addresses, and a private one needs http:${host}. ` +
-    "No grant reaches cluster machines (for a local mock, see http.loopback_grants)",
+    "no grant reaches a cluster machine, unless the node has http.loopback_grants for local mocks. " +
+    `Any private address also needs the exact grant http:${host}, because http:public and http:*.DOMAIN reach only public addresses`,
   "connection-limit-reached": () => "timed out waiting for a request slot: read or cancel each response body, or raise the node's limits.outgoing_requests_max",
 };
 

@@ -30,6 +30,8 @@ pub(super) const TESTS: &[&str] = &[
     // The guarantees hold in the simulator, and every ready node serves despite a broken link.
     "each_scenario_passes",
     "broken_link_is_survived_and_replays",
+    // Nothing crosses between environments.
+    "environments::generated::only_links_cross_environments",
     // A gateway calls only granted workloads, and each of its calls commits at most once.
     "gateways::access::only_granted_calls_reach_objects",
     "gateways::access::clients_and_outside_hosts_cannot_act_as_the_gateway",

@@ -35,7 +35,9 @@ impl ObjectGateway for GuestEgress {
     fn query(&self, query: GuestQuery) -> BoxFuture<'static, Result<Vec<u8>, GuestQueryError>> {
         let (from, to) = (&query.from.workload, &query.to.workload);
         if from != to && !self.grants.iter().any(|grant| grant.allows_queries(to)) {
-            let message = format!("{from} is not allowed to query {to:?}: deploy it with --grant ask:{to}");
+            let message = format!(
+                "{from} is not allowed to query {to:?}: check the name, or deploy it with --grant ask:{to}"
+            );
             return std::future::ready(Err(GuestQueryError::NotAllowed(message))).boxed();
         }
         let (sender, (reply, reply_receiver)) = (self.queries.sender.clone(), oneshot::channel());

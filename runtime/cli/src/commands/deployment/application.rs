@@ -13,7 +13,7 @@ use shardloom_protocol::workload::WorkloadSpec;
 use ureq::http::Uri;
 
 use crate::client::{Client, SHORT_TIMEOUT};
-use crate::commands::develop::build::{BuildPolicy, resolve_component};
+use crate::commands::develop::build::{BuildPolicy, is_current, resolve_component};
 use crate::deploy_options::DeployOptions;
 use crate::project::{Project, ProjectKind, is_built_in};
 use crate::upload::upload;
@@ -25,13 +25,15 @@ pub(super) struct BuiltWorkload {
     pub(super) name: String,
     pub(super) component: PathBuf,
     pub(super) options: DeployOptions,
+    /// Whether the component is known to be built from the source that is in its directory now.
+    pub(super) matches_source: bool,
     /// A component file, or `built-in`.
     shard_function: Option<PathBuf>,
 }
 
 impl BuiltWorkload {
     pub(super) fn new(name: String, component: PathBuf, options: DeployOptions) -> BuiltWorkload {
-        BuiltWorkload { name, component, options, shard_function: None }
+        BuiltWorkload { name, component, options, matches_source: false, shard_function: None }
     }
 
     /// Completes a result of [`Project::with_listed`] whose component is built.
@@ -43,7 +45,10 @@ impl BuiltWorkload {
     ) -> anyhow::Result<BuiltWorkload> {
         remove_unusable_grants(&mut project, &component).with_context(|| component.display().to_string())?;
         let shard_function = project.shard_function_path(directory);
+        let is_rebuilt = matches!(policy, BuildPolicy::Always | BuildPolicy::UnlessCurrent);
+        let matches_source = is_rebuilt || is_current(directory, &project);
         let mut workload = BuiltWorkload::new(project.workload_name(), component, project.deploy);
+        workload.matches_source = matches_source;
         if let Some(path) = shard_function {
             workload.set_shard_function(&path, policy)?;
         }

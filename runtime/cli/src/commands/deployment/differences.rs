@@ -16,9 +16,9 @@ const INHERITED: [&str; 7] =
 
 /// Prints a deploy's notes and changed settings, if any, to standard error, because scripts read standard
 /// output.
-pub(crate) fn print(deployment: &Deploy) {
+pub(crate) fn print(deployment: &Deploy, is_release: bool) {
     deployment.notes.iter().for_each(output::print_stderr);
-    if let Some(message) = format_deploy(deployment) {
+    if let Some(message) = format_deploy(deployment, is_release) {
         output::print_stderr(message);
     }
 }
@@ -35,7 +35,7 @@ pub(crate) fn format_rollback(version_change: &VersionChange) -> Option<String> 
     (!settings.is_empty()).then(|| header + &settings.join("\n  "))
 }
 
-fn format_deploy(deployment: &Deploy) -> Option<String> {
+fn format_deploy(deployment: &Deploy, is_release: bool) -> Option<String> {
     let Deploy { name, version, .. } = deployment;
     let (against, differences) =
         (deployment.against.filter(|_| !deployment.unchanged)?, deployment.differences.as_ref()?);
@@ -52,7 +52,9 @@ fn format_deploy(deployment: &Deploy) -> Option<String> {
         let _ = write!(message, "\n  {}", format_difference(difference));
     }
     let is_inherited = |setting: &str| INHERITED.iter().any(|name| setting.starts_with(name));
-    if settings.iter().any(|one| one.change == SettingChange::Removed && !is_inherited(&one.setting)) {
+    let is_lost = |one: &&Difference| one.change == SettingChange::Removed && !is_inherited(&one.setting);
+    // The settings of a release come from its manifests, and a rollback of one workload would split it.
+    if !is_release && settings.iter().any(is_lost) {
         let _ = write!(
             message,
             "\nDeploys do not inherit these settings. To keep one, pass it every time or add it to \
@@ -83,7 +85,7 @@ mod tests {
     use super::*;
 
     fn format_reply(reply: Value) -> Option<String> {
-        format_deploy(&serde_json::from_value(reply).unwrap())
+        format_deploy(&serde_json::from_value(reply).unwrap(), false)
     }
 
     #[test]

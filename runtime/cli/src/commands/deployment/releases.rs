@@ -105,7 +105,11 @@ fn format_details(application: Application) -> String {
         );
     }
     if !modified.is_empty() {
-        let _ = writeln!(text, "modified outside this release: {}", modified.join(", "));
+        let _ = writeln!(
+            text,
+            "not running this release, after a separate deploy, rollback, restore or undeploy: {}",
+            modified.join(", ")
+        );
     }
     if !former_workloads.is_empty() {
         let _ = writeln!(text, "still deployed, but not in this release: {}", former_workloads.join(", "));
@@ -120,8 +124,7 @@ fn format_details(application: Application) -> String {
     ]);
     for release in releases {
         let [time, author, commit] = format_origin(&release);
-        let is_running = release.release == application.release || Some(release.release) == canary;
-        let state = if release.available || is_running { release.state.name() } else { "expired" };
+        let state = if release.available { release.state.name() } else { "expired" };
         let versions = release.versions.iter().map(|(workload, version)| format!("{workload}={version}"));
         let versions = Vec::from_iter(versions).join(" ");
         table.row([release.release.to_string(), state.to_owned(), time, author, commit, versions]);

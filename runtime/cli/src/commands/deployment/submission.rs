@@ -65,7 +65,9 @@ impl<'a> Submission<'a> {
         for workload in workloads {
             manifests.insert(workload.name.clone(), workload.upload(client, base.clone())?);
         }
-        let release = ReleaseManifest { workloads: manifests, canary, commit: source_commit(source) };
+        let matches_source = workloads.iter().all(|workload| workload.matches_source);
+        let commit = matches_source.then(|| source_commit(source)).flatten();
+        let release = ReleaseManifest { workloads: manifests, canary, commit };
         Ok(Submission { main, body: SubmissionBody::Release(release) })
     }
 
@@ -132,7 +134,7 @@ impl DeployReport {
                 Some(_) => format_result(workload),
                 None => format_result(workload) + &format_advice(workload) + &self.urls,
             });
-            differences::print(workload);
+            differences::print(workload, self.summary.is_some());
         }
         if let Some(summary) = &self.summary {
             print(format!("{summary}{}", self.urls));

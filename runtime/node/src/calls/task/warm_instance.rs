@@ -340,7 +340,7 @@ impl ShardTask {
             let view = cluster.view();
             if to != name && !grants.iter().any(|grant| grant.allows_messages(to)) {
                 let detail = format!(
-                    "{name} is not allowed to send messages to {to:?}: deploy it with --grant call:{to}"
+                    "{name} is not allowed to send messages to {to:?}: check the name, or deploy it with --grant call:{to}"
                 );
                 return Err(RecipientError::NotGranted(detail));
             }

@@ -159,6 +159,10 @@ impl DeployPlan {
         let mut outcome = DeployOutcome { version, ..self.outcome };
         if let Some(WorkloadStep { name, spec: Some(spec), .. }) = &self.step {
             outcome.notes.extend(gateway::grant_notes(view, name, spec));
+            let missing = spec.links.values().filter(|target| !view.workloads.contains_key(*target));
+            outcome.notes.extend(
+                missing.map(|target| format!("warning: the link to {target} names no deployed workload")),
+            );
             outcome.notes.extend(
                 self.previous.iter().flat_map(|old| gateway::lost_targets(view, old, spec, self.unit)),
             );

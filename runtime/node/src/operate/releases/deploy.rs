@@ -76,6 +76,9 @@ pub async fn deploy(
         return Err(receipt.unexpected_outcome());
     };
 
+    for (workload, note) in missing_secrets(&view, request) {
+        receipt.notes.entry(workload).or_default().push(note);
+    }
     let view = server.cluster.view();
     let Some(record) = view.applications.get(name).and_then(|now| now.releases.get(&release)) else {
         let detail =
@@ -140,6 +143,26 @@ fn check_cluster(view: &View, name: &str, request: &ReleaseManifest) -> Result<(
         _ => return Ok(()),
     };
     Err(Problem::new(Code::Refused, detail))
+}
+
+/// Returns a warning for each new workload that lacks a secret which all the deployed ones have.
+fn missing_secrets(view: &View, request: &ReleaseManifest) -> Vec<(String, String)> {
+    let (deployed, new): (Vec<&String>, _) =
+        request.workloads.keys().partition(|name| view.workloads.contains_key(*name));
+    let names =
+        |workload: &str| BTreeSet::from_iter(view.secrets.for_workload(workload).by_name.keys().cloned());
+    // The secrets of a single workload may be its own.
+    let shared = deployed.iter().map(|workload| names(workload)).reduce(|all, next| &all & &next);
+    let shared = shared.filter(|_| deployed.len() > 1).unwrap_or_default();
+    let warning = |workload: &String| {
+        let missing = Vec::from_iter(&shared - &names(workload)).join(", ");
+        let note = format!(
+            "warning: {workload} is new, and lacks the secrets of the other workloads: {missing}. If it needs \
+             one, run `shardloom secrets set {workload} NAME`"
+        );
+        (!missing.is_empty()).then(|| (workload.clone(), note))
+    };
+    new.into_iter().filter_map(warning).collect()
 }
 
 /// Many errors of a deploy leave out the workload, because a single deploy has only one.

@@ -153,7 +153,7 @@ fn commands_act_on_whole_releases() {
         cluster.cli(&["rollback", "app-org"])?;
         assert_eq!(versions()?, json!([1, 1, 2, 1]));
         let listing = cluster.cli(&["releases", "app"])?;
-        assert!(listing.contains("modified outside this release: app-org\n"), "{listing}");
+        assert!(listing.contains("restore or undeploy: app-org\n"), "{listing}");
         assert!(listing.contains("app=1 app-org=2 app-search=2 app-tally=1"), "{listing}");
         assert_fails(cluster.cli(&["rollback", "app-org", "--release=1"]), "not found");
         cluster.cli(&["rollback", "app", "--release=2"])?;

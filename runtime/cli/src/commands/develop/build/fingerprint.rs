@@ -25,6 +25,9 @@ use crate::source::{SourceFile, files};
 const DIRECTORY: &str = ".shardloom";
 const RECORD_FILE: &str = "built.json";
 
+/// The number of earlier components that a record lists. It covers a long session of `dev --watch`.
+const EARLIER_COMPONENTS_MAX: usize = 1_000;
+
 /// Lock files, which pin a component's dependencies. A build may change them, so they are hashed after it.
 const LOCK_FILES: [&str; 2] = ["Cargo.lock", "package-lock.json"];
 
@@ -41,7 +44,7 @@ pub(super) enum BuildStatus {
     External(Option<PathBuf>),
 }
 
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Default, Deserialize, Serialize)]
 struct BuildRecord {
     /// The digest of the component.
     component: String,
@@ -53,6 +56,10 @@ struct BuildRecord {
     /// Set if the component has files.
     #[serde(default)]
     code: Option<CodeRecord>,
+    /// The digests of the components that were built here before, newest first. A project that was renamed
+    /// leaves its old component behind, and would find it again under its old name.
+    #[serde(default)]
+    earlier: Vec<String>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -97,6 +104,9 @@ impl BuildStatus {
         }
         let record = read(directory);
         let component_digest = file_digest(&component)?;
+        if record.as_ref().is_some_and(|record| record.earlier.contains(&component_digest)) {
+            return Ok(BuildStatus::OutOfDate);
+        }
         let Some(record) = record.filter(|record| record.component == component_digest) else {
             let built_at = component.metadata().and_then(|metadata| metadata.modified()).ok();
             let newer = sources(directory, project).find(|file| file.metadata.modified().ok() > built_at);
@@ -131,7 +141,7 @@ impl PendingBuild<'_> {
         let component = project.component_path(directory);
         if component.exists() {
             let component = file_digest(&component)?;
-            write(directory, &BuildRecord { component, made_of: None, inputs: Vec::new(), code: None })?;
+            write(directory, BuildRecord { component, ..BuildRecord::default() })?;
         }
         Ok(PendingBuild {
             directory,
@@ -164,7 +174,8 @@ impl PendingBuild<'_> {
             }),
             None => None,
         };
-        write(self.directory, &BuildRecord { component: file_digest(component)?, made_of, inputs, code })
+        let component = file_digest(component)?;
+        write(self.directory, BuildRecord { component, made_of, inputs, code, earlier: Vec::new() })
     }
 }
 
@@ -276,17 +287,22 @@ fn read(directory: &Path) -> Option<BuildRecord> {
     serde_json::from_slice(&fs::read(directory.join(DIRECTORY).join(RECORD_FILE)).ok()?).ok()
 }
 
-fn write(directory: &Path, record: &BuildRecord) -> anyhow::Result<()> {
+/// Replaces the record, and moves the previous component to `earlier`.
+fn write(directory: &Path, mut record: BuildRecord) -> anyhow::Result<()> {
+    let previous =
+        read(directory).into_iter().flat_map(|old| std::iter::once(old.component).chain(old.earlier));
+    record.earlier = previous.filter(|old| *old != record.component).take(EARLIER_COMPONENTS_MAX).collect();
     let record_dir = directory.join(DIRECTORY);
     let context = || record_dir.display().to_string();
     fs::create_dir_all(&record_dir).with_context(context)?;
     fs::write(record_dir.join(".gitignore"), "*\n").with_context(context)?;
-    fs::write(record_dir.join(RECORD_FILE), serde_json::to_vec(record)?).with_context(context)
+    fs::write(record_dir.join(RECORD_FILE), serde_json::to_vec(&record)?).with_context(context)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::project::{Language, ProjectKind};
 
     #[test]
     fn code_outlasts_edits_of_the_page() {
@@ -320,6 +336,20 @@ mod tests {
             put(file, "another");
             assert_eq!(code(), None, "{file}");
         }
+    }
+
+    #[test]
+    fn component_under_an_earlier_name_is_out_of_date() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let projects = ["a", "b"].map(|name| Project::new(name, ProjectKind::Workload, Language::Rust));
+        for project in &projects {
+            let pending = PendingBuild::new(root, project).unwrap();
+            fs::write(project.component_path(root), &project.name).unwrap();
+            pending.finish(&project.component_path(root), &BuildOutput::default()).unwrap();
+        }
+        let statuses = projects.map(|project| BuildStatus::check(root, &project).unwrap());
+        assert_eq!(statuses, [BuildStatus::OutOfDate, BuildStatus::Current]);
     }
 
     #[test]

@@ -26,7 +26,7 @@ use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Language, Project, ProjectKind};
 use fingerprint::{BuildOutput, CurrentCode, PendingBuild};
-pub(crate) use resolve::{BuildPolicy, project_component, project_components, resolve_component};
+pub(crate) use resolve::{BuildPolicy, is_current, project_component, project_components, resolve_component};
 
 /// The project subdirectory that holds the WIT files.
 const WIT: &str = "wit";

@@ -85,6 +85,11 @@ pub(crate) fn project_component(
     assemble(directory, project, CurrentCode::read(directory, project))
 }
 
+/// Returns whether a project's component is known to be built from its current source.
+pub(crate) fn is_current(directory: &Path, project: &Project) -> bool {
+    BuildStatus::check(directory, project).is_ok_and(|status| status == BuildStatus::Current)
+}
+
 /// Like [`project_component`], for several projects. JavaScript builds use one core each, and run at the same
 /// time.
 pub(crate) fn project_components(

@@ -7,6 +7,7 @@ use anyhow::{Context, bail, ensure};
 use shardloom_host::sql::migration_hashes;
 use shardloom_host::{DeclaredSettings, Limits, declared_migrations};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::environment;
 use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::workload::{WorkloadLimits, WorkloadSpec};
 
@@ -52,7 +53,7 @@ impl MigrationSource {
                 None,
             ),
             [path] if is_build(path) => {
-                read_build(path).map(|(migrations, limits)| (migrations, Some(limits)))?
+                read_build(path, workload).map(|(migrations, limits)| (migrations, Some(limits)))?
             }
             _ => (read_migrations(paths)?, None),
         };
@@ -84,11 +85,22 @@ impl MigrationSource {
     }
 }
 
-fn read_build(path: &Path) -> anyhow::Result<(Vec<MigrationScript>, WorkloadLimits)> {
+/// Opens the project in `directory`. For an application, returns its project for `workload`.
+fn open_project(directory: &Path, workload: &str) -> anyhow::Result<(PathBuf, Project)> {
+    let project = Project::open_as(directory, ProjectKind::Workload)?;
+    if !project.is_gateway() {
+        return Ok((directory.to_owned(), project));
+    }
+    let mut projects = project.with_listed(directory, environment::split(workload).1)?.into_iter();
+    let found = projects.find(|(_, project)| project.workload_name() == workload);
+    found.with_context(|| format!("the application in {} has no workload {workload}", directory.display()))
+}
+
+fn read_build(path: &Path, workload: &str) -> anyhow::Result<(Vec<MigrationScript>, WorkloadLimits)> {
     let (component, mut spec) = if path.is_dir() {
-        let project = Project::open_as(path, ProjectKind::Workload)?;
+        let (directory, project) = open_project(path, workload)?;
         (
-            project_component(path, &project, BuildPolicy::IfNeeded)?,
+            project_component(&directory, &project, BuildPolicy::IfNeeded)?,
             project.deploy.into_spec(Digest::default())?,
         )
     } else {
