@@ -1,5 +1,7 @@
 //! Tests of the class, on the test host.
 
+use std::assert_matches;
+
 use shardloom_guest::testing::{Object, World};
 
 use super::*;
@@ -53,7 +55,7 @@ fn reservation_is_all_or_nothing() {
 fn cancel_restores_stock_once() {
     let berlin = stocked();
     berlin.reserve(reservation("o-1", &[("cup", 2)])).unwrap();
-    assert!(matches!(berlin.reserve(reservation("o-1", &[("cup", 1)])), Err(Failure::Conflict(_))));
+    assert_matches!(berlin.reserve(reservation("o-1", &[("cup", 1)])), Err(Failure::Conflict(_)));
     for _ in 0..2 {
         berlin.cancel("o-1".into()).unwrap();
         assert_eq!(counts(&berlin), [(3, 0), (10, 0)]);
@@ -63,10 +65,10 @@ fn cancel_restores_stock_once() {
 #[test]
 fn invalid_requests_are_rejected() {
     let berlin = stocked();
-    assert!(matches!(berlin.stock(String::new(), 1), Err(Failure::Invalid(_))));
+    assert_matches!(berlin.stock(String::new(), 1), Err(Failure::Invalid(_)));
     for order in [reservation("o-1", &[]), reservation("o-1", &[("cup", 0)]), reservation("", &[("cup", 1)])]
     {
-        assert!(matches!(berlin.reserve(order), Err(Failure::Invalid(_))));
+        assert_matches!(berlin.reserve(order), Err(Failure::Invalid(_)));
     }
-    assert!(matches!(berlin.confirm("o-9".into()), Err(Failure::NotFound(_))));
+    assert_matches!(berlin.confirm("o-9".into()), Err(Failure::NotFound(_)));
 }

@@ -102,14 +102,16 @@ impl From<sql::Error> for Failure {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
 
     #[test]
     fn only_too_large_maps_to_invalid() {
         assert_eq!(Failure::from(StateError::TooLarge("w".to_owned())), Failure::invalid("w"));
-        assert!(matches!(Failure::from(StateError::QuotaExceeded), Failure::Failed(_)));
-        assert!(matches!(Failure::from(StateError::Closed), Failure::Failed(_)));
-        assert!(matches!(Failure::from(StateError::Damaged("w".to_owned())), Failure::Failed(_)));
+        assert_matches!(Failure::from(StateError::QuotaExceeded), Failure::Failed(_));
+        assert_matches!(Failure::from(StateError::Closed), Failure::Failed(_));
+        assert_matches!(Failure::from(StateError::Damaged("w".to_owned())), Failure::Failed(_));
     }
 
     #[test]

@@ -154,6 +154,8 @@ impl Key for u64 {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use super::*;
     use crate::testing::Shard;
     use crate::{Call, Failure, Reply};
@@ -183,7 +185,7 @@ mod tests {
     #[test]
     fn malformed_row_is_an_error() {
         let mut shard = Shard::new(numbers);
-        assert!(matches!(shard.call("k", "spoil", ""), Err(Failure::Failed(_))));
+        assert_matches!(shard.call("k", "spoil", ""), Err(Failure::Failed(_)));
         assert_eq!(shard.rows().count(), 0);
     }
 

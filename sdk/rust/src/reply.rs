@@ -53,6 +53,7 @@ impl Reply {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::collections::BTreeMap;
 
     use super::*;
@@ -70,6 +71,6 @@ mod tests {
     #[test]
     fn unserializable_json_fails() {
         let non_string_keys = BTreeMap::from([((1, 2), 3)]);
-        assert!(matches!(Reply::json(&non_string_keys), Err(Failure::Failed(_))));
+        assert_matches!(Reply::json(&non_string_keys), Err(Failure::Failed(_)));
     }
 }

@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn only_messages_have_senders() {
         let mut shard =
-            Shard::new(|call, _| Ok(Reply::text(call.sender().map(|sender| sender.key).unwrap_or_default())));
+            Shard::new(|call, _| Ok(Reply::text(call.sender().map_or_default(|sender| sender.key))));
         for (from, key) in
             [("message w ada", "ada"), ("question w ada", ""), ("socket 7f", ""), ("timer t", "")]
         {

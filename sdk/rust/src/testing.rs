@@ -394,6 +394,7 @@ impl Bounds {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
     use std::panic::{AssertUnwindSafe, catch_unwind};
 
     use super::*;
@@ -470,8 +471,9 @@ mod tests {
         let mut shard = Shard::new(|call, state| {
             state.messages().send(call.text()?, "", "").map(|()| Reply::empty()).map_err(Failure::from)
         });
-        assert!(
-            matches!(shard.call("a", "", long), Err(Failure::Failed(message)) if message.contains("at most 512"))
+        assert_matches!(
+            shard.call("a", "", long),
+            Err(Failure::Failed(message)) if message.contains("at most 512")
         );
     }
 

@@ -43,6 +43,8 @@ impl Todos {
 
 #[cfg(test)]
 mod tests {
+    use std::assert_matches;
+
     use shardloom_guest::testing::World;
 
     use super::*;
@@ -60,7 +62,7 @@ mod tests {
     #[test]
     fn rejects_an_empty_title_and_an_unknown_id() {
         let ada = World::<Todos>::new().object("ada");
-        assert!(matches!(ada.add(""), Err(Failure::Invalid(_))));
-        assert!(matches!(ada.complete(7), Err(Failure::NotFound(_))));
+        assert_matches!(ada.add(""), Err(Failure::Invalid(_)));
+        assert_matches!(ada.complete(7), Err(Failure::NotFound(_)));
     }
 }

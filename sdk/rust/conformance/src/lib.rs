@@ -72,8 +72,7 @@ fn handle(call: &Call, state: &mut State) -> Result<Reply, Failure> {
             Ok(Reply::empty())
         }
         "scan" => {
-            let keys =
-                state.scan_prefix(call.text()?).map(|(key, _)| String::from_utf8_lossy(&key).into_owned());
+            let keys = state.scan_prefix(call.text()?).map(|(key, _)| String::from_utf8_lossy_owned(key));
             Reply::json(&keys.collect::<Vec<String>>())
         }
         "last" => {

@@ -1,5 +1,6 @@
 //! Tests each method on the test host.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use shardloom_guest::testing::{Line, Shard, Told};
@@ -21,13 +22,13 @@ fn echo_returns_headers_and_body() {
 #[test]
 fn put_get_and_delete() {
     let mut shard = shard();
-    assert!(matches!(shard.call("k", "get", ""), Err(Failure::NotFound(_))));
+    assert_matches!(shard.call("k", "get", ""), Err(Failure::NotFound(_)));
     shard.call("k", "put", "v").unwrap();
     assert_eq!(shard.call("k", "get", "").unwrap().body, b"v");
-    assert!(matches!(shard.call("other", "get", ""), Err(Failure::NotFound(_))));
+    assert_matches!(shard.call("other", "get", ""), Err(Failure::NotFound(_)));
     shard.call("k", "delete", "").unwrap();
     shard.call("k", "delete", "").unwrap();
-    assert!(matches!(shard.call("k", "get", ""), Err(Failure::NotFound(_))));
+    assert_matches!(shard.call("k", "get", ""), Err(Failure::NotFound(_)));
 }
 
 #[test]
@@ -114,7 +115,7 @@ fn place_config_and_log_reach_host() {
         r#"{"shard":0,"shard_count":7,"epoch":1,"node":"0000000000000001","workload":"test","version":1}"#;
     assert_eq!(String::from_utf8(place).unwrap(), expected);
     assert_eq!(shard.call("k", "config", "greeting").unwrap().body, b"hello");
-    assert!(matches!(shard.call("k", "config", "other"), Err(Failure::NotFound(_))));
+    assert_matches!(shard.call("k", "config", "other"), Err(Failure::NotFound(_)));
     shard.call("k", "log", "a line").unwrap();
     let line = Line { level: Level::Info, context: "conformance".to_owned(), message: "a line".to_owned() };
     assert_eq!(shard.lines(), [line]);

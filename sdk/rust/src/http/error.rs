@@ -33,7 +33,7 @@ impl FetchError {
                 let advice = "read or drop each response, or raise the node's limits.outgoing_requests_max";
                 format!(": timed out waiting for a request slot: {advice}")
             }
-            _ => detail.map(|detail| format!(": {detail}")).unwrap_or_default(),
+            _ => detail.map_or_default(|detail| format!(": {detail}")),
         };
         FetchError { code: code.to_owned(), message: format!("{authority}: {code}{detail}") }
     }

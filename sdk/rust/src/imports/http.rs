@@ -36,7 +36,7 @@ pub(crate) fn send(request: PreparedRequest) -> Result<Response, FetchError> {
     let result = future.get().and_then(Result::ok).expect("the response is ready and taken only once");
     let response = result.map_err(|code| to_error(&authority, code))?;
     let entries = response.headers().entries().into_iter();
-    let headers = entries.map(|(name, value)| (name, String::from_utf8_lossy(&value).into_owned())).collect();
+    let headers = entries.map(|(name, value)| (name, String::from_utf8_lossy_owned(value))).collect();
     let body = response.consume().expect("the body is taken only once");
     let stream = body.stream().expect("the stream is taken only once");
     let status = response.status();

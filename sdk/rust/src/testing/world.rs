@@ -110,7 +110,7 @@ impl<C: Testable> World<C> {
     /// # Errors
     /// Returns the failure of `authorize` or `on_connect`.
     pub fn connect(&self, key: &str, params: &str) -> Result<TestSocket, Failure> {
-        let params = params.strip_prefix('?').unwrap_or(params);
+        let params = params.trim_prefix('?');
         let id = self.session.borrow_mut().connect(key, &self.headers, params)?;
         Ok(TestSocket { session: Rc::clone(&self.session), id })
     }

@@ -1,5 +1,6 @@
 //! Classes: the calling convention, access, and typed timers, messages, queries and events.
 
+use std::assert_matches;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
@@ -167,7 +168,7 @@ fn subscriptions_take_args_and_list_events() {
 #[test]
 fn calls_cannot_be_queried() {
     let failure = World::<Account>::new().shard().ask("ada", "deposit", "1").unwrap_err();
-    assert!(matches!(failure, Failure::Invalid(message) if message.contains("POST")));
+    assert_matches!(failure, Failure::Invalid(message) if message.contains("POST"));
 }
 
 #[test]
@@ -203,8 +204,8 @@ fn interrupt_check_validates_without_running() {
         world.shard().ask_with("ada", "freeze", &headers, body)
     };
     assert_eq!(check("token:ada", r#""fraud""#), Ok(Reply::empty()));
-    assert!(matches!(check("token:ada", "7"), Err(Failure::Invalid(_))));
-    assert!(matches!(check("token:eve", r#""fraud""#), Err(Failure::Failed(_))));
+    assert_matches!(check("token:ada", "7"), Err(Failure::Invalid(_)));
+    assert_matches!(check("token:eve", r#""fraud""#), Err(Failure::Failed(_)));
     assert_eq!(world.shard().value("frozen"), None);
     world.object("ada").freeze("fraud".into()).unwrap();
     assert!(world.shard().value("frozen").is_some());
@@ -274,5 +275,5 @@ fn discard_drops_earlier_changes() {
 #[test]
 fn class_without_hooks_rejects_sockets() {
     let failure = World::<Account>::new().connect("ada", "").unwrap_err();
-    assert!(matches!(failure, Failure::Invalid(message) if message.contains("on_connect")));
+    assert_matches!(failure, Failure::Invalid(message) if message.contains("on_connect"));
 }

@@ -1,5 +1,6 @@
 //! Outbound requests and sleeping, against mocks.
 
+use std::assert_matches;
 use std::io::{BufRead, Read};
 use std::time::Duration;
 
@@ -70,7 +71,7 @@ fn errors_fail_the_call() {
         ("https://ada:secret@api.example.com", "use the authorization header"),
     ] {
         let result = shard.call("k", "", url);
-        assert!(matches!(&result, Err(Failure::Failed(text)) if text.ends_with(message)), "{result:?}");
+        assert_matches!(result, Err(Failure::Failed(text)) if text.ends_with(message));
     }
     assert_eq!(shard.value("before"), None);
 }

@@ -1,5 +1,7 @@
 //! Queries from handlers and from tests.
 
+use std::assert_matches;
+
 use shardloom_guest::testing::Shard;
 use shardloom_guest::{AskError, Call, Failure, Origin, Reply, State};
 
@@ -83,8 +85,9 @@ fn nested_query_is_rejected() {
 #[test]
 fn query_body_and_reply_are_limited() {
     let mut shard = shard();
-    assert!(
-        matches!(shard.call("ada", "long", ""), Err(Failure::Failed(message)) if message.starts_with("invalid: "))
+    assert_matches!(
+        shard.call("ada", "long", ""),
+        Err(Failure::Failed(message)) if message.starts_with("invalid: ")
     );
     assert_eq!(query_result(&mut shard, None, "1048576", "large").len(), 1 << 20);
     assert!(
