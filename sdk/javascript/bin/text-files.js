@@ -3,6 +3,7 @@
 /// <reference types="node" />
 
 import { readFileSync } from "node:fs";
+import { TextDecoder } from "node:util";
 
 const SOURCE = /\.([cm]?[jt]sx?|json)$/;
 

@@ -1,15 +1,17 @@
-// Loads modules as the build takes them, on any Node.js: TypeScript, files as text, imports without an ending. The handler's own
+// Loads modules as the build takes them: TypeScript, files as text, imports without an ending. The handler's own
 // modules get the guest's `process.env` and `Intl`, and nothing that Node.js alone has, also outside of their functions. They and
 // the packages that they import get the SDK's globals.
 
 import { existsSync } from "node:fs";
 import { builtinModules } from "node:module";
 import { relative, sep } from "node:path";
-import { fileURLToPath, pathToFileURL } from "node:url";
+// An `import()` during a call runs these hooks while the global `URL` is the guest's.
+import { URL, fileURLToPath, pathToFileURL } from "node:url";
 
 import { GLOBALS } from "../bin/globals.js";
 import { POLYFILLS } from "../bin/polyfills.js";
 import { readTextFile } from "../bin/text-files.js";
+import { runBundler } from "./bundler.js";
 import { MENTIONS_NODE_GLOBAL, NODE_GLOBALS, NODE_GLOBAL_NAMES, bundledSource, resolveBundled } from "./packages.js";
 
 const here = (path) => new URL(path, import.meta.url).href;
@@ -22,7 +24,7 @@ const TEST_IMPORT = importing("node:test|@shardloom/guest/testing");
 /** Both handlers and the helpers of tests import these. */
 const NODE_IMPORT = importing(`node:.*?|${builtinModules.join("|")}`);
 /** Globals of Node.js that a guest has not. */
-const OF_NODE = ["BroadcastChannel", "WebAssembly", "WebSocket"];
+const OF_NODE = ["BroadcastChannel", "WebAssembly", "WebSocket", "localStorage", "sessionStorage"];
 const NODE_DEFINED = Object.fromEntries(NODE_GLOBAL_NAMES.flatMap((name) => ["", "globalThis.", "global."].map((object) => [object + name, `__shardloomNode.${name}`])));
 const DEFINED = {
   // `typeof` finds them undefined, and any other use is an error that says why.
@@ -42,12 +44,12 @@ const IMPORTS_HOST = /["'](@shardloom\/guest|wasi:|shardloom:)/;
 /** The handler's own modules, and the modules that they import directly or indirectly. */
 const ofGuest = new Set();
 
-export async function resolveAsBuilt(specifier, context, next) {
+export function resolveAsBuilt(specifier, context, next) {
   const parent = context.parentURL ?? "";
   const isOfProject = parent.startsWith("file:") && !parent.includes("/node_modules/") && !OF_SDK.some((part) => parent.startsWith(part));
-  let url = isOfProject ? await resolveBundled(specifier, fileURLToPath(parent), isHandlerCode) : undefined;
+  let url = isOfProject ? resolveBundled(specifier, fileURLToPath(parent), isHandlerCode) : undefined;
   if (bundledSource(parent) !== undefined && /^(\.|file:)/.test(specifier)) url = new URL(specifier, parent).href;
-  const resolved = url === undefined ? await resolveFile(specifier, context, next) : { url, shortCircuit: true };
+  const resolved = url === undefined ? resolveFile(specifier, context, next) : { url, shortCircuit: true };
   if (ofGuest.has(context.parentURL)) ofGuest.add(resolved.url);
   return resolved;
 }
@@ -59,14 +61,14 @@ function isHandlerCode(path, isImportedByHandler) {
   return isImportedByHandler || ofGuest.has(pathToFileURL(path).href) || IMPORTS_HOST.test(source) || !NODE_IMPORT.test(source);
 }
 
-async function resolveFile(specifier, context, next) {
+function resolveFile(specifier, context, next) {
   if (!specifier.startsWith(".") || !context.parentURL?.startsWith("file:") || context.parentURL.includes("/node_modules/")) return next(specifier, context);
   const endings = [".ts", ".js", "/index.ts", "/index.js"].map((ending) => specifier + ending);
   const names = /\.m?js$/.test(specifier) ? [specifier, specifier.replace(/js$/, "ts")] : endings;
   return next(names.find((name) => existsSync(new URL(name, context.parentURL))) ?? specifier, context);
 }
 
-export async function loadAsBuilt(url, context, next) {
+export function loadAsBuilt(url, context, next) {
   if (!url.startsWith("file:") || OF_SDK.some((part) => url.startsWith(part)) || POLYFILLS.test(url)) return next(url, context);
   const path = fileURLToPath(url);
   const made = (source) => ({ format: "module", source, shortCircuit: true });
@@ -75,7 +77,7 @@ export async function loadAsBuilt(url, context, next) {
   if (path.endsWith(".json") && !isPackage) return made(`export default JSON.parse(${JSON.stringify(readTextFile(path))});`);
   const isTyped = /\.m?ts$/.test(path);
   const bundled = bundledSource(url);
-  const loaded = bundled !== undefined || isTyped ? made(bundled ?? readTextFile(path)) : await next(url, context);
+  const loaded = bundled !== undefined || isTyped ? made(bundled ?? readTextFile(path)) : next(url, context);
   if (loaded.format !== "module") return loaded;
   const source = Buffer.from(loaded.source).toString().replace(/^#!/, "//");
   const isOwn = !isPackage && isHandlerCode(path, false);
@@ -90,8 +92,7 @@ export async function loadAsBuilt(url, context, next) {
   if (usesNode) banner += `import * as __shardloomNode from "${NODE_GLOBALS}";`;
   if (isChanged) banner += `import { "process.env" as __shardloomEnv } from "${here("../src/web/env.js")}";`;
   if (!isTyped && !isChanged && !usesWeb && (isPackage || !DECORATOR.test(source))) return made(banner + source);
-  const { transform } = await import("esbuild");
-  const { code } = await transform(source, {
+  const { code } = runBundler("transform", source, {
     loader: isTyped ? "ts" : "js",
     target: "es2022",
     supported: { "import-attributes": true },

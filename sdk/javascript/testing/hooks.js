@@ -1,6 +1,8 @@
 // Resolves the host's interfaces to what `world.js` holds of each, and this package's name to this very package. Other modules
 // are loaded as the build takes them.
 
+import { URL } from "node:url";
+
 import { GLOBALS } from "../bin/globals.js";
 import { loadAsBuilt, resolveAsBuilt } from "./as-built.js";
 import { loadInstance, resolveInstance } from "./module-instances.js";
@@ -37,7 +39,11 @@ const ALL_GLOBALS = "shardloom-test:globals";
 /** Classes, not functions that ask the world: they are what they are. */
 const HTTP = "wasi:http/types@0.3.0";
 
-export async function resolve(specifier, context, next) {
+/** Handlers are ES modules, and their CommonJS packages are bundled. So only tests and their tools call `require`. */
+const isRequired = ({ conditions }) => conditions.includes("require");
+
+export function resolve(specifier, context, next) {
+  if (isRequired(context)) return next(specifier, context);
   if (specifier === HTTP) return { url: new URL("./http.js", import.meta.url).href, shortCircuit: true };
   if (specifier === "shardloom:shard/crypto@0.1.0") return { url: new URL("./crypto.js", import.meta.url).href, shortCircuit: true };
   if (specifier === "shardloom:shard/intl@0.1.0") return { url: new URL("./intl.js", import.meta.url).href, shortCircuit: true };
@@ -47,7 +53,8 @@ export async function resolve(specifier, context, next) {
   return resolveInstance(specifier, context, (name, own) => resolveAsBuilt(name, own, next));
 }
 
-export async function load(url, context, next) {
+export function load(url, context, next) {
+  if (isRequired(context)) return next(url, context);
   if (url === ALL_GLOBALS) {
     const lines = GLOBALS.filter(({ ofNode }) => !ofNode).map(({ path, names }) => `export { ${names} } from "${new URL(`../src/${path}`, import.meta.url)}";`);
     return { format: "module", source: lines.join("\n"), shortCircuit: true };

@@ -17,12 +17,12 @@ export const instanceUrl = (url, instance) => url + MARK + encodeURIComponent(in
  *
  * @param {string} specifier
  * @param {{ parentURL?: string | undefined }} context
- * @param {(specifier: string, context: object) => Promise<{ url: string }>} resolve
+ * @param {(specifier: string, context: object) => { url: string }} resolve
  */
-export async function resolveInstance(specifier, context, resolve) {
+export function resolveInstance(specifier, context, resolve) {
   const [parentURL, instance] = context.parentURL?.split(MARK) ?? [];
   if (instance === undefined) return resolve(specifier, context);
-  const resolved = await resolve(specifier, { ...context, parentURL });
+  const resolved = resolve(specifier, { ...context, parentURL });
   const { url } = resolved;
   const isShared = !url.startsWith("file:") || url.includes("/node_modules/") || SHARED.some((part) => url.startsWith(part));
   return isShared ? resolved : { ...resolved, url: url + MARK + instance };
@@ -31,13 +31,13 @@ export async function resolveInstance(specifier, context, resolve) {
 /**
  * @param {string} url
  * @param {{ importAttributes?: object }} context
- * @param {(url: string) => Promise<Loaded>} load
+ * @param {(url: string) => Loaded} load
  */
-export async function loadInstance(url, context, load) {
+export function loadInstance(url, context, load) {
   const [file = url, instance] = url.split(MARK);
   if (instance === undefined) return load(url);
   const name = file + JSON.stringify(context.importAttributes);
-  const { format, source } = transformed.get(name) ?? (await load(file));
+  const { format, source } = transformed.get(name) ?? load(file);
   transformed.set(name, { format, source });
   return { format, source, shortCircuit: true };
 }
