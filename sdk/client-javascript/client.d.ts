@@ -97,7 +97,7 @@ export interface ClientOptions {
   triesMax?: number;
   /** Sent with every request that has no `authorization` header. */
   token?: Token | undefined;
-  /** Default: the global `WebSocket`, which Node.js has since version 22. */
+  /** Default: the global `WebSocket`. */
   WebSocket?: WebSocketConstructor | undefined;
 }
 

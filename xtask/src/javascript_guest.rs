@@ -26,7 +26,7 @@ fn module_sources(module: &Path) -> Result<Vec<PathBuf>> {
 /// Builds a component from a module, unless it is newer than all its sources.
 pub fn build(module: &Path, out: &Path) -> Result<BuildStatus> {
     if !succeeds(Command::new("npm").arg("--version")) {
-        return Ok(BuildStatus::Missing("npm is not here: install Node.js 20.10 or later, with npm".into()));
+        return Ok(BuildStatus::Missing("npm is not here: install Node.js 26 or later, with npm".into()));
     }
     let sdk = repository().join("sdk/javascript");
     let mut sources = vec![repository().join("wit")];

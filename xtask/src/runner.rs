@@ -55,11 +55,10 @@ pub(crate) fn read_lines(mut command: Command, mut on_line: impl FnMut(&str)) ->
 
 fn reports_skip(line: &str) -> bool {
     let cargo = line.starts_with("test result:") && !line.contains(" 0 ignored");
-    let node_tap = line.starts_with("ok ") && line.contains(" # SKIP");
-    let node_spec = line.starts_with('﹣');
+    let node = line.starts_with('﹣');
     let unittest = line.starts_with("OK (") && line.contains("skipped=");
     let go = line.starts_with("--- SKIP");
-    cargo || node_tap || node_spec || unittest || go
+    cargo || node || unittest || go
 }
 
 #[cfg(test)]
@@ -73,7 +72,6 @@ mod tests {
                 "test result: ok. 3 passed; 0 failed; 10 ignored",
                 "test result: ok. 3 passed; 0 failed; 0 ignored",
             ),
-            ("ok 1 - the editor # SKIP no browser", "ok 1 - skipped rows"),
             ("﹣ the editor (0.2ms) # no browser", "ℹ skipped 0"),
             ("OK (skipped=2)", "OK"),
             ("--- SKIP: TestFeed (0.00s)", "--- PASS: TestFeed (0.00s)"),

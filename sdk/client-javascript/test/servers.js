@@ -22,13 +22,14 @@ export const problem = (status, code, executed = "no", retryable = false) =>
 /**
  * Serves each request with the next step of the script, and repeats the last step. A step is an HTTP response,
  * or a function that receives the accepted WebSocket. A client's request to diagnose a rejected handshake gets
- * the handshake's response, and is not recorded.
+ * the handshake's response, and is not recorded. The same applies to the handshake that Node.js repeats after a 401.
  */
 export async function serve(...script) {
   const requests = [];
   const connections = new Set();
   const sockets = new WebSocketServer({ noServer: true });
   let handshakeStep;
+  let isRepeatDue = false;
   sockets.on("headers", (lines) => lines.push(...Object.entries(handshakeStep.headers ?? {}).map((field) => field.join(": "))));
   const nextStep = ({ url, headers }) => {
     const token = /(?:Bearer |shardloom\.bearer\.)(\S+)/.exec(headers.authorization ?? headers["sec-websocket-protocol"]);
@@ -41,7 +42,8 @@ export async function serve(...script) {
   });
   http.on("connection", (connection) => connections.add(connection.on("error", () => {})));
   http.on("upgrade", (request, connection, head) => {
-    const step = (handshakeStep = nextStep(request));
+    const step = isRepeatDue ? handshakeStep : (handshakeStep = nextStep(request));
+    isRepeatDue = !isRepeatDue && step.status === 401 && request.headers["sec-fetch-mode"] === "websocket";
     if (typeof step === "function") return sockets.handleUpgrade(request, connection, head, step);
     const headers = `content-type: ${step.type}\r\ncontent-length: ${step.body.length}`;
     connection.end(`HTTP/1.1 ${step.status} Status\r\n${headers}\r\n\r\n${step.body}`);

@@ -7,7 +7,7 @@
 /// <reference types="node" />
 
 import { existsSync, readFileSync } from "node:fs";
-import { createRequire, isBuiltin } from "node:module";
+import { isBuiltin } from "node:module";
 import { dirname, join, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 
@@ -67,13 +67,28 @@ export function builtinName(specifier) {
 }
 
 /**
+ * Loads a built-in module without its warnings. That Node.js deprecates `punycode`, for example, does not affect a handler.
+ *
+ * @param {string} name
+ * @returns {Record<string, unknown>}
+ */
+function builtinExports(name) {
+  const { emitWarning } = process;
+  process.emitWarning = () => {};
+  try {
+    return Object(process.getBuiltinModule(`node:${name}`));
+  } finally {
+    process.emitWarning = emitWarning;
+  }
+}
+
+/**
  * Returns the source of a module's facade.
  *
  * @param {string} name
  */
 function facade(name) {
-  /** @type {Record<string, unknown>} */
-  const original = isBuiltin(`node:${name}`) ? createRequire(import.meta.url)(`node:${name}`) : {};
+  const original = builtinExports(name);
   const implementation = IMPLEMENTATIONS.get(name);
   const keys = Object.keys(original).filter((key) => /^[a-z]\w*$/i.test(key) && key !== "default");
 

@@ -19,7 +19,7 @@ try {
   });
   const [directory, flagConfig = "{}", ...extra] = positionals;
   if (directory === undefined || extra.length > 0) throw new Error("usage: wrangler-project.js DIRECTORY [CONFIG_JSON] [--no-build] [--dev] [--report FILE]");
-  const options = { flagConfig: JSON.parse(flagConfig), variables: process.env, skipsBuild: values["no-build"], isDev: values.dev };
+  const options = { flagConfig: JSON.parse(flagConfig), variables: process.env, skipsBuild: values["no-build"] ?? false, isDev: values.dev ?? false };
   const project = generateProject(realpathSync(directory), process.cwd(), options);
   for (const note of project.notes) console.error(`note: ${note}`);
   writeProject(process.cwd(), project);

@@ -1,27 +1,15 @@
-// The globals of a component that `@types/node` 20 does not declare. With the `dom` or `webworker` library, omit this file.
+// The globals of a component that `@types/node` does not declare. With the `dom` or `webworker` library, omit this file.
 
 /// <reference types="node" />
 
-import type { webcrypto } from "node:crypto";
-
-import "urlpattern-polyfill";
-
-/** A class without a public constructor. */
-type Interface<Instance> = abstract new () => Instance;
-type EventOptions = ConstructorParameters<typeof Event>[1];
-type EventClass<Attributes> = new (type: string, options?: EventOptions & Partial<Attributes>) => Event & Readonly<Attributes>;
+type Rejection = { promise: Promise<unknown>; reason: unknown };
 
 declare global {
   var self: typeof globalThis;
-  var navigator: { readonly userAgent: string };
-  var Performance: Interface<typeof performance>;
-  var Crypto: Interface<webcrypto.Crypto>;
-  var CryptoKey: Interface<webcrypto.CryptoKey>;
-  var SubtleCrypto: Interface<webcrypto.SubtleCrypto>;
-  type CryptoKey = webcrypto.CryptoKey;
-  var ErrorEvent: EventClass<{ message: string; filename: string; lineno: number; colno: number; error: unknown }>;
-  var PromiseRejectionEvent: EventClass<{ promise: Promise<unknown>; reason: unknown }>;
+  var PromiseRejectionEvent: new (type: string, options?: ConstructorParameters<typeof Event>[1] & Partial<Rejection>) => Event & Readonly<Rejection>;
 
   /** Logs an error as an uncaught exception. The call continues. */
   function reportError(error: unknown): void;
 }
+
+export {};

@@ -310,8 +310,7 @@ test("crypto.subtle works in top-level code and in calls, within the CPU limit",
   ];
   for (const algorithm of algorithms) {
     const { jwk, signature } = await (await call("sign", JSON.stringify(algorithm))).json();
-    // Versions of Node.js differ in the `alg` of Ed25519 keys.
-    const key = await crypto.subtle.importKey("jwk", { ...jwk, alg: undefined }, algorithm, false, ["verify"]);
+    const key = await crypto.subtle.importKey("jwk", jwk, algorithm, false, ["verify"]);
     assert.ok(await crypto.subtle.verify(algorithm, key, Uint8Array.from(signature), Buffer.from("text")), algorithm.name);
   }
 });

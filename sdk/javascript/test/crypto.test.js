@@ -26,9 +26,7 @@ async function transfer(key, from, to) {
     const exported = await from.exportKey(format, key);
     copy = await to.importKey(format, exported, key.algorithm, true, key.usages);
     assert.deepEqual([copy.type, copy.algorithm, copy.usages], [key.type, key.algorithm, key.usages]);
-    // Versions of Node.js differ in the `alg` of Ed25519 keys.
-    const comparable = (value) => (format === "jwk" && value.kty === "OKP" ? { ...value, alg: undefined } : value);
-    assert.deepEqual(comparable(await to.exportKey(format, copy)), comparable(exported), `${key.algorithm.name} ${format}`);
+    assert.deepEqual(await to.exportKey(format, copy), exported, `${key.algorithm.name} ${format}`);
   }
   return copy;
 }

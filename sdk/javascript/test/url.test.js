@@ -12,8 +12,7 @@ const PARTS = ["href", "origin", "protocol", "username", "password", "host", "ho
 const SCHEMES = ["http://", "http://", "https://", "https://", "HTTP://", "ws://", "http://user@", "https:///"];
 const HOSTS = ["a", "a", "a-b.test", "a_b.test", "127.0.0.1", "127.0.0.1", "A.test", "a.1", "a.0x1", "127.0.0.01", "256.0.0.1", "[::1]", ""];
 const PORTS = ["", "", "", "", ":", ":80", ":443", ":080", ":7080", ":65536"];
-/** It has no caret, which Node.js encodes in paths only from version 23. */
-const PIECES = [..."///??##&&==+.aab1%'\"<>`{}|[]\\ \t\né😀:;@~!(*\0\x7f", "..", "%2e", "%2E", "%20", "%C3%A9", "%ff", "%zz", "\ud800"];
+const PIECES = [..."///??##&&==+.aab1%'\"<>`{}|^[]\\ \t\né😀:;@~!(*\0\x7f", "..", "%2e", "%2E", "%20", "%C3%A9", "%ff", "%zz", "\ud800"];
 const VALUES = {
   href: ["https://b.test/c?d=e#f", "ws://b/?a=1"],
   protocol: ["http", "https:", "https://b", "ws", ""],
@@ -80,7 +79,7 @@ test("generated edits of a URL and its parameters agree with Node.js", () => {
 
 test("generated queries are parsed and serialized as in Node.js", () => {
   const { text } = generator(3);
-  // Node.js 20 misreads characters outside of ASCII in a value that also has an invalid escape.
+  // Node.js misreads characters outside of ASCII in a value that also has an invalid escape.
   const pieces = [...PIECES.filter((piece) => piece < "\x80"), "%F0%9F", "%EF%BB%BF", "%2B"];
   for (let round = 0; round < 2000; round++) {
     const query = text(pieces) + text(pieces);

@@ -58,7 +58,7 @@ fn check_types(root: &Path, project: &Path, files: &[&str]) -> Result<Vec<String
     });
     let directory = tempfile::tempdir()?;
     std::fs::write(directory.path().join("tsconfig.json"), settings.to_string())?;
-    let mut tsc = Command::new(config("node_modules/.bin/tsc"));
+    let mut tsc = Command::new(config("node_modules/typescript-compiler/bin/tsc"));
     tsc.args(["--pretty", "false", "--project"]).arg(directory.path()).current_dir(root);
 
     // The compiler also reports on imported files, which may be exempt. Indented lines continue an error.

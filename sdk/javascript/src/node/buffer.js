@@ -26,9 +26,6 @@ const isUtf8Name = (encoding) => encoding === undefined || encoding === "utf8" |
  */
 const forDecoding = (encoding) => (isBase64Url(encoding) ? "base64" : encoding);
 
-/** QuickJS has native Base64 and hex. Handler tests may run on a version of Node.js that does not. */
-const HAS_NATIVE_CODECS = "fromBase64" in Uint8Array;
-
 /**
  * Returns undefined for other encodings, and for malformed input, which Node.js and the polyfill decode leniently.
  *
@@ -36,7 +33,7 @@ const HAS_NATIVE_CODECS = "fromBase64" in Uint8Array;
  * @param {unknown} encoding
  */
 function decodeNatively(text, encoding) {
-  if (!HAS_NATIVE_CODECS || typeof text !== "string") return undefined;
+  if (typeof text !== "string") return undefined;
   try {
     if (encoding === "hex") return Uint8Array.fromHex(text);
     if (forDecoding(encoding) !== "base64") return undefined;
@@ -81,7 +78,7 @@ Object.assign(Buffer, {
 Object.assign(Buffer.prototype, {
   /** @type {(this: Buffer, encoding?: string, start?: number, end?: number) => string} */
   toString(encoding, start, end) {
-    const encoder = HAS_NATIVE_CODECS ? NATIVE_ENCODERS.get(encoding) : undefined;
+    const encoder = NATIVE_ENCODERS.get(encoding);
     if (encoder) return encoder(bytesOf(this).subarray(Math.max(start ?? 0, 0), Math.max(end ?? this.length, 0)));
     if (isBase64Url(encoding)) {
       return toString.call(this, "base64", start, end).replaceAll("+", "-").replaceAll("/", "_").replaceAll("=", "");

@@ -68,6 +68,7 @@ Object.assign(Readable, { fromWeb: readableFromWeb, toWeb: readableToWeb });
 Object.assign(Writable, { fromWeb: writableFromWeb, toWeb: writableToWeb });
 Object.assign(Duplex, {
   /** @param {{ readable: ReadableStream, writable: WritableStream }} pair */
+  // @ts-expect-error `@types/node` omits the pair of Node.js streams that `Duplex.from` accepts.
   fromWeb: ({ readable, writable }) => Duplex.from({ readable: readableFromWeb(readable), writable: writableFromWeb(writable) }),
   /** @param {Stream.Duplex} stream */
   toWeb: (stream) => ({ readable: readableToWeb(stream), writable: writableToWeb(stream) }),

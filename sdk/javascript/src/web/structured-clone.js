@@ -1,5 +1,7 @@
 // `structuredClone`. A value that is nested too deeply ends in the engine's RangeError.
 
+/// <reference lib="es2024.arraybuffer" />
+
 import { CLONE, expectArguments, isObject, toDictionary } from "./webidl.js";
 
 /** @typedef {Map<object, unknown>} Copies The copy of each object so far. */
@@ -7,9 +9,6 @@ import { CLONE, expectArguments, isObject, toDictionary } from "./webidl.js";
 const ERRORS = new Map([AggregateError, EvalError, RangeError, ReferenceError, SyntaxError, TypeError, URIError].map((Class) => [Class.name, Class]));
 const OBJECT_PROTOTYPE = Object.prototype;
 const { getPrototypeOf, keys: keysOf } = Object;
-
-/** Node.js 20, which runs handler tests, can detach a buffer only with its own `structuredClone`. */
-const nativeClone = Reflect.get(globalThis, "structuredClone");
 
 /** @param {string} reason */
 const cloneError = (reason) => new DOMException(reason, "DataCloneError");
@@ -28,10 +27,7 @@ export function structuredClone(value, options = undefined) {
   if (options === undefined) return clone(value, new Map());
   const buffers = transferredBuffers(toDictionary(options).transfer);
   const copy = clone(value, new Map());
-  for (const buffer of buffers) {
-    if ("transfer" in buffer) /** @type {() => void} */ (buffer.transfer).call(buffer);
-    else nativeClone(buffer, { transfer: [buffer] });
-  }
+  for (const buffer of buffers) buffer.transfer();
   return copy;
 }
 
@@ -43,7 +39,7 @@ function transferredBuffers(transfer = []) {
   for (const item of transfer) {
     if (!isObject(item)) throw new TypeError("transfer must contain only objects");
     if (!(item instanceof ArrayBuffer)) throw cloneError(`${tagOf(item)} cannot be transferred`);
-    if (buffers.has(item) || Reflect.get(item, "detached")) throw cloneError("an ArrayBuffer can be transferred only once");
+    if (buffers.has(item) || item.detached) throw cloneError("an ArrayBuffer can be transferred only once");
     buffers.add(item);
   }
   return buffers;

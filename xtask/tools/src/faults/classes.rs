@@ -62,7 +62,7 @@ pub(super) fn run(cluster: &mut Cluster, faults: usize, seed: u64) -> Result<Fau
 
 fn run_with_load(cluster: &mut Cluster, classes: &[Class], faults: usize, seed: u64) -> Result<FaultReport> {
     let mut node = Command::new("node");
-    node.args(["--experimental-websocket", "--no-warnings"]).arg(repository().join("tests/classes/main.js"));
+    node.arg(repository().join("tests/classes/main.js"));
     let mut load = node
         .args(cluster.urls())
         .stdin(Stdio::piped())

@@ -24,7 +24,7 @@ fn sockets_survive_expired_token_and_crash() {
         let mut scripts = Vec::new();
         for (name, program, options, script) in [
             ("ws", "node", &["--no-experimental-websocket"][..], "sockets.mjs"),
-            ("standard", "node", &["--experimental-websocket"], "sockets.mjs"),
+            ("standard", "node", &[], "sockets.mjs"),
             ("python", "python3", &[], "sockets.py"),
         ] {
             if let Some(command) = script_command(program, options, script)? {

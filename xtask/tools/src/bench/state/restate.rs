@@ -20,7 +20,6 @@ use super::usage::ResourceUsage;
 use super::{KEYS, Op, VALUE_BYTES};
 use crate::bench::connection::Connection;
 
-/// The SDK needs Node.js 22.
 const INSTALL: &str = "npm install --global @restatedev/restate-server-linux-x64 @restatedev/restate-sdk";
 /// The source of the virtual object.
 const SERVICE: &str = include_str!("restate.cjs");

@@ -67,10 +67,7 @@ pub(super) fn install(directory: &Path) -> anyhow::Result<PathBuf> {
     let _installing = INSTALLING.lock();
     if lacks_sdk_packages(root) {
         if !succeeds(tool("npm", root).arg("--version")) {
-            bail!(
-                "npm not found; install Node.js 20.10 or later, with npm (on Debian or Ubuntu, run `apt-get \
-                 install nodejs npm`; otherwise see https://nodejs.org/en/download)"
-            );
+            bail!("npm not found; install Node.js 26 or later, with npm (https://nodejs.org/en/download)");
         }
         run(isolated_tool("npm", root).args(["install", "--no-audit", "--no-fund", "--loglevel=error"]))?;
     }
