@@ -17,10 +17,10 @@ pub(crate) struct CargoTool {
 }
 
 pub(crate) const DENY: CargoTool =
-    CargoTool { name: "cargo-deny", source_version: "0.20.2", conda_version: "0.19.0" };
+    CargoTool { name: "cargo-deny", source_version: "0.22.3", conda_version: "0.19.0" };
 
 pub(crate) const NEXTEST: CargoTool =
-    CargoTool { name: "cargo-nextest", source_version: "0.9.143", conda_version: "0.9.132" };
+    CargoTool { name: "cargo-nextest", source_version: "0.9.155", conda_version: "0.9.132" };
 
 impl CargoTool {
     /// Returns the tool's program. If it is not on `PATH`, it is installed in `target/tools`.

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result};
 
 use crate::suite::Tier;
-use crate::wasm_target::{apt_get, run, succeeds};
+use crate::wasm_target::{run, succeeds};
 
 struct SystemPackage {
     name: &'static str,
@@ -96,6 +96,13 @@ fn run_without_services(policy: &Path, command: &mut Command) -> Result<()> {
         fs::remove_file(policy)?;
     }
     result
+}
+
+fn apt_get() -> Command {
+    let mut command = Command::new("apt-get");
+    command.env("DEBIAN_FRONTEND", "noninteractive").stdin(Stdio::null());
+    command.args(["-o", "DPkg::Lock::Timeout=600", "-o", "Acquire::Retries=3"]);
+    command
 }
 
 #[cfg(test)]

@@ -400,7 +400,7 @@ fn level_1_examples_cover_commands() {
         ControlCommand::Audited(audited) => audited.command,
         command => command,
     };
-    let first = |command: &ControlCommand| postcard::to_stdvec(command).unwrap()[0];
+    let first = |command: &ControlCommand| postcard::to_vec(command).unwrap()[0];
     let mut tags: Vec<u8> = commands().iter().map(|(_, command)| first(command)).collect();
     tags.extend(commands().into_iter().map(|(_, command)| first(&inner(command))));
     tags.sort_unstable();

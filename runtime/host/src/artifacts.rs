@@ -121,7 +121,7 @@ impl Artifacts {
     }
 
     fn write_code_file(&self, path: &Path, metadata: &impl Serialize, code: &[u8]) -> io::Result<()> {
-        let metadata_bytes = postcard::to_stdvec(metadata).map_err(io::Error::other)?;
+        let metadata_bytes = postcard::to_vec(metadata).map_err(io::Error::other)?;
         let length = u32::try_from(metadata_bytes.len()).map_err(io::Error::other)?.to_le_bytes();
         let sum: [u8; 32] = Sha256::new()
             .chain_update(length)

@@ -192,7 +192,7 @@ fn compile_template(
     let offset = split.find_placeholder(&code)?;
     split.write_image(&mut code, offset);
     let location = ImageLocation { component, engine, code: Digest::compute(&code), offset };
-    functions.insert(split.key(), postcard::to_stdvec(&location).ok()?);
+    functions.insert(split.key(), postcard::to_vec(&location).ok()?);
     Some((engine, code))
 }
 
@@ -232,7 +232,7 @@ fn compile_sqlite() -> wasmtime::Result<CompileOutput> {
 
 /// Encodes a message with a length prefix.
 pub(crate) fn encode_message<T: Serialize>(message: &T) -> io::Result<Vec<u8>> {
-    let body = postcard::to_stdvec(message).map_err(io::Error::other)?;
+    let body = postcard::to_vec(message).map_err(io::Error::other)?;
     let length = u32::try_from(body.len()).ok().filter(|length| *length <= MESSAGE_BYTES_MAX);
     let length = length.ok_or_else(|| io::Error::other("message too long"))?;
     Ok([&length.to_le_bytes()[..], &body].concat())

@@ -116,10 +116,8 @@ impl CacheStore for FunctionCache {
         if (offset + name.len() + code.len()) as u64 > BYTES_MAX {
             return false;
         }
-        let file = std::mem::take(&mut new_entries.file);
         // Writing to a `Vec` cannot fail.
-        let Ok(file) = postcard::to_extend(&(name, &code[..]), file) else { return false };
-        new_entries.file = file;
+        let Ok(()) = postcard::to_extend(&(name, &code[..]), &mut new_entries.file) else { return false };
         new_entries.offsets.insert(name.to_owned(), offset);
         true
     }

@@ -191,7 +191,7 @@ impl GuestMemory {
     fn try_add(&self, is_stateless: bool, bytes: u64, may_overdraw: bool) -> Result<(), u64> {
         let add = |total: &AtomicU64, max: u64| {
             let sum = |used: u64| used.checked_add(bytes).filter(|used| *used <= max);
-            total.fetch_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
+            total.try_update(Ordering::Relaxed, Ordering::Relaxed, sum).is_ok()
         };
         let bytes_max = self.bytes_max.load(Ordering::Relaxed);
         let overdraft = if may_overdraw { (bytes_max / 8).max(OVERDRAFT_BYTES_MIN) } else { 0 };

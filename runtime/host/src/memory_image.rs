@@ -163,7 +163,8 @@ fn rewrite_module(module: &[u8], replace: ImageReplacer<'_>) -> Option<Vec<u8>> 
             _ => {}
         }
         if let Some((id, range)) = payload.as_section() {
-            rewritten.section(&RawSection { id, data: module.get(range)? });
+            rewritten
+                .section(&RawSection { id, data: module.get(range.start as usize..range.end as usize)? });
         }
     }
     has_image.then(|| rewritten.finish())

@@ -1,7 +1,7 @@
 //! Outgoing HTTP requests from guests: the interface that the sender implements, and the mapping of its
 //! errors to wasi:http.
 
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use http_body_util::combinators::UnsyncBoxBody;
 use shardloom_objects::queries::InvocationKind;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::timeout;
-use wasmtime_wasi_http::DEFAULT_FORBIDDEN_HEADERS;
+use wasmtime_wasi_http::{DEFAULT_FORBIDDEN_HEADERS, ForbiddenHeaderFilter};
 use wasmtime_wasi_http::{Error as WasiError, RequestOptions, WasiBody, WasiHttpHooks};
 
 /// Maximum in-flight requests per instance. This is enough for a fan-out, but too few to flood a service.
@@ -184,13 +184,13 @@ pub(crate) fn is_forbidden(name: &str, shows_upgrade: bool) -> bool {
 }
 
 impl WasiHttpHooks for HttpHooks {
-    fn is_forbidden_header(&mut self, name: &HeaderName) -> bool {
-        is_forbidden(name.as_str(), self.shows_upgrade)
-    }
-
-    fn forbidden_header_filter(&mut self) -> Arc<dyn Fn(&HeaderName) -> bool + Send + Sync> {
-        let shows_upgrade = self.shows_upgrade;
-        Arc::new(move |name| is_forbidden(name.as_str(), shows_upgrade))
+    fn forbidden_header_filter(&mut self) -> ForbiddenHeaderFilter {
+        static FILTERS: LazyLock<[ForbiddenHeaderFilter; 2]> = LazyLock::new(|| {
+            [false, true].map(|shows_upgrade| -> ForbiddenHeaderFilter {
+                Arc::new(move |name| is_forbidden(name.as_str(), shows_upgrade))
+            })
+        });
+        Arc::clone(&FILTERS[usize::from(self.shows_upgrade)])
     }
 
     /// Called once per body, before wasmtime requests the chunk size.

@@ -54,7 +54,7 @@ impl InstanceSlot {
 impl SlotCounter {
     fn try_acquire(&'static self, max: usize) -> Option<InstanceSlot> {
         let increment = |used: usize| (used < max).then_some(used + 1);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok().map(|_| InstanceSlot(self))
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, increment).ok().map(|_| InstanceSlot(self))
     }
 }
 

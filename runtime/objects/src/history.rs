@@ -241,9 +241,10 @@ fn point_rows(key: &str, number: u64) -> StagingArea {
 }
 
 fn encode(value: &impl Serialize) -> Bytes {
-    postcard::to_allocvec(value).expect("history rows are serializable").into()
+    postcard::to_vec(value).expect("history rows are serializable").into()
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, StateError> {
-    postcard::from_bytes(bytes).map_err(|error| StateError::new(format!("a history row is corrupt: {error}")))
+    postcard::from_bytes(bytes)
+        .map_err(|error| StateError::new(format!("a history row is corrupt: {error:?}")))
 }

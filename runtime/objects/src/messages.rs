@@ -130,7 +130,7 @@ pub struct StagedMessage<'a> {
 
 /// Encodes a message as a row value. Never fails for the message types.
 pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, StateError> {
-    let bytes = postcard::to_extend(message, vec![VERSION]);
+    let bytes = postcard::to_vec(&(VERSION, message));
     bytes.map_err(|error| StateError::new(format!("cannot encode a message: {error}")))
 }
 
@@ -138,7 +138,8 @@ pub fn encode(message: &impl Serialize) -> Result<Vec<u8>, StateError> {
 pub fn decode<'a, T: Deserialize<'a>>(row: &'a [u8]) -> Result<T, StateError> {
     let bytes = row.strip_prefix(&[VERSION]);
     let bytes = bytes.ok_or_else(|| StateError::new("a message was written by a newer build"))?;
-    postcard::from_bytes(bytes).map_err(|error| StateError::new(format!("cannot decode a message: {error}")))
+    postcard::from_bytes(bytes)
+        .map_err(|error| StateError::new(format!("cannot decode a message: {error:?}")))
 }
 
 /// Returns the row key of a received message. `kind` is [`PENDING`] or [`DEAD_LETTER`].

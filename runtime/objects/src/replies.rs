@@ -39,6 +39,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 use shardloom_protocol::call::{CALLER, GuestReply, GuestRequest};
+use shardloom_protocol::envelope::DecodeError;
 use shardloom_protocol::gateway;
 
 use crate::rows::RowKind;
@@ -306,12 +307,12 @@ fn read<'a, T: Deserialize<'a>>(row: &'a [u8]) -> Result<T, StateError> {
     postcard::from_bytes(row).map_err(decode_error)
 }
 
-fn decode_error(error: postcard::Error) -> StateError {
+fn decode_error(error: DecodeError) -> StateError {
     StateError::new(format!("cannot decode a stored reply: {error}"))
 }
 
 fn write<T: Serialize>(row: &T) -> Result<Bytes, StateError> {
-    let bytes = postcard::to_allocvec(row);
+    let bytes = postcard::to_vec(row);
     bytes.map(Bytes::from).map_err(|error| StateError::new(format!("cannot encode a reply: {error}")))
 }
 

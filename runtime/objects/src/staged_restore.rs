@@ -107,7 +107,7 @@ impl RestoreMarker {
 
     pub fn decode(value: &[u8]) -> Result<RestoreMarker, StateError> {
         postcard::from_bytes(value)
-            .map_err(|error| StateError::new(format!("cannot decode a restore marker: {error}")))
+            .map_err(|error| StateError::new(format!("cannot decode a restore marker: {error:?}")))
     }
 
     pub fn phase(&self) -> RestorePhase {
@@ -125,7 +125,7 @@ impl RestoreMarker {
     }
 
     fn write(&self, key: &str) -> Result<Write, StateError> {
-        let value = postcard::to_allocvec(self)
+        let value = postcard::to_vec(self)
             .map_err(|error| StateError::new(format!("cannot encode a restore marker: {error}")))?;
         Ok(Write { key: marker_row(key), value: Some(value.into()) })
     }

@@ -160,8 +160,8 @@ impl Timer {
     /// Encodes the timer as a row value. Never fails in practice.
     pub fn encode(&self) -> Result<Vec<u8>, StateError> {
         let bytes = match &self.later {
-            Some(later) => postcard::to_extend(&(self, later), vec![VERSION]),
-            None => postcard::to_extend(self, vec![VERSION]),
+            Some(later) => postcard::to_vec(&(VERSION, self, later)),
+            None => postcard::to_vec(&(VERSION, self)),
         };
         let row = bytes.map_err(|error| StateError::new(format!("cannot encode a timer: {error}")))?;
         Ok(self.trace.map(|trace| trace.append_to(&row)).unwrap_or(row))

@@ -398,7 +398,7 @@ impl Transaction {
 
 /// Returns the [staged](crate::feed) row that publishes these entries.
 pub fn stage_entries(entries: &[FeedEntry]) -> Write {
-    let entries = postcard::to_allocvec(entries).expect("feed entries are serializable");
+    let entries = postcard::to_vec(entries).expect("feed entries are serializable");
     Write { key: Bytes::from_static(&EVENTS), value: Some(entries.into()) }
 }
 

@@ -10,8 +10,9 @@
 //! A newer version is rejected explicitly, so that an outdated node reports the mismatch instead of
 //! misreading the message. Kind numbers are never reused.
 
+use std::convert::Infallible;
+
 use bytes::Bytes;
-use postcard::ser_flavors::Size;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
@@ -134,12 +135,17 @@ pub fn encode<T: Serialize>(kind: MessageKind, body: &T) -> Result<Bytes, Envelo
         .map_err(|error| EnvelopeError::Body { kind, reason: error.to_string() })
 }
 
+/// The error of encoding a value with postcard into memory.
+pub type EncodeError = postcard::SerializerError<Infallible, Infallible>;
+/// The error of decoding a value with postcard from memory.
+pub type DecodeError = postcard::DeserializerError<postcard::UnexpectedEnd, Infallible>;
+
 /// Encodes a value after `header`, in a single allocation.
-pub fn encode_after<T: Serialize>(header: &[u8], value: &T) -> postcard::Result<Bytes> {
-    let value_bytes: usize = postcard::serialize_with_flavor(value, Size::default())?;
-    let mut bytes = Vec::with_capacity(header.len() + value_bytes);
+pub fn encode_after<T: Serialize>(header: &[u8], value: &T) -> Result<Bytes, EncodeError> {
+    let mut bytes = Vec::with_capacity(header.len() + postcard::serialized_size(value)?);
     bytes.extend_from_slice(header);
-    postcard::to_extend(value, bytes).map(Bytes::from)
+    postcard::to_extend(value, &mut bytes)?;
+    Ok(bytes.into())
 }
 
 /// Returns a message's kind without decoding its body.

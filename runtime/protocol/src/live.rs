@@ -458,9 +458,9 @@ mod tests {
     #[test]
     fn text_event_keeps_its_encoding() {
         let (text, binary) = (FeedEvent::text("said", "hi"), FeedEvent::binary("said", &b"\xff"[..]));
-        assert_eq!(postcard::to_stdvec(&text), postcard::to_stdvec(&("said", "hi")));
+        assert_eq!(postcard::to_vec(&text), postcard::to_vec(&("said", "hi")));
         for event in [text, binary] {
-            assert_eq!(postcard::from_bytes(&postcard::to_stdvec(&event).unwrap()), Ok(event));
+            assert_eq!(postcard::from_bytes(&postcard::to_vec(&event).unwrap()), Ok(event));
         }
     }
 
@@ -472,7 +472,7 @@ mod tests {
             FrameRecipients::AllExcept(sockets.into()),
             FrameRecipients::Several(sockets.into()),
         ];
-        assert_eq!(postcard::to_stdvec(&recipients).unwrap(), [0, 1, 1, 2, 1, 2, 2, 2, 1, 2]);
+        assert_eq!(postcard::to_vec(&recipients).unwrap(), [0, 1, 1, 2, 1, 2, 2, 2, 1, 2]);
     }
 
     #[test]

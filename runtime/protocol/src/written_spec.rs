@@ -151,7 +151,7 @@ mod tests {
         let mut spec = WorkloadSpec::default();
         entries.iter().rev().for_each(|entry| spec.apply_entry(entry).unwrap());
         assert_eq!(spec.grants, ["http:public.".parse::<Grant>().unwrap()]);
-        let bytes = postcard::to_stdvec(&spec).unwrap();
+        let bytes = postcard::to_vec(&spec).unwrap();
         assert_eq!(postcard::from_bytes::<FrozenSpec>(&bytes).unwrap().grants, entries);
         assert_eq!(postcard::from_bytes::<WorkloadSpec>(&bytes).unwrap(), spec);
         assert!(spec.apply_entry("colour:blue").is_err());

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 use crate::ids::{Epoch, NodeId, Replica, ShardId};
 
 /// The replicas of one shard. Three are stored inline, because most clusters use that many.
-pub type Replicas = SmallVec<[Replica; 3]>;
+pub type Replicas = SmallVec<Replica, 3>;
 
 /// One shard's new owner and replicas, and the committed epoch that they build on.
 ///

@@ -77,7 +77,7 @@ pub struct Tolerance {
 /// The available members of a voter set or replica set, and how many of them are needed.
 #[derive(Clone, Debug)]
 struct Quorum {
-    available: SmallVec<[NodeId; REPLICAS_MAX]>,
+    available: SmallVec<NodeId, REPLICAS_MAX>,
     needed: usize,
 }
 
@@ -122,7 +122,7 @@ pub struct Topology {
     /// One quorum per voter set: there are two during a membership change.
     voters: Vec<Quorum>,
     /// For each shard, its committed replicas and any proposed ones, which may be committed at any moment.
-    shards: Vec<SmallVec<[Quorum; 1]>>,
+    shards: Vec<SmallVec<Quorum, 1>>,
 }
 
 impl Topology {
@@ -234,7 +234,7 @@ fn spread(
     zones: &BTreeMap<String, BTreeSet<NodeId>>,
     first: &str,
     count: usize,
-) -> SmallVec<[NodeId; REPLICAS_MAX]> {
+) -> SmallVec<NodeId, REPLICAS_MAX> {
     let other_zones = zones.iter().filter(|(zone, _)| *zone != first).map(|(_, nodes)| nodes);
     let order = zones.get(first).into_iter().chain(other_zones);
     let round = |round: usize| order.clone().filter_map(move |nodes| nodes.iter().nth(round).copied());

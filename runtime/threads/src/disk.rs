@@ -41,7 +41,7 @@ pub fn read_disk<T>(read: impl FnOnce() -> T) -> T {
     };
     let DiskReads { cold_reads_left, waiting_threads } = &runtimes.disk_reads;
     let update = |counter: &AtomicU32, change: fn(u32) -> Option<u32>| {
-        counter.fetch_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok()
+        counter.try_update(Ordering::Relaxed, Ordering::Relaxed, change).is_ok()
     };
     let can_hand_over = update(cold_reads_left, |left| left.checked_sub(1))
         && Handle::try_current().is_ok_and(|handle| handle.runtime_flavor() == RuntimeFlavor::MultiThread)

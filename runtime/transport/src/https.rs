@@ -89,7 +89,7 @@ impl HttpsAcceptor {
             .map(|seconds| seconds * 1_000);
         let secret = PrivateKeyDer::from_pem_slice(&normalize(key_pem))
             .map_err(|error| content_error("private key", key, key_pem, error))?;
-        let config = ServerConfig::builder_with_provider(Arc::new(rustls::crypto::ring::default_provider()))
+        let config = ServerConfig::builder_with_provider(crate::tls::provider())
             .with_safe_default_protocol_versions()
             .and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, secret));
         let mut config = config.map_err(|reason| HttpsError::KeyMismatch {

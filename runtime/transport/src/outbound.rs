@@ -72,7 +72,7 @@ impl TrustStore {
         if roots.is_empty() {
             return Err(OutboundTlsError::NoAuthorities);
         }
-        let provider = Arc::new(rustls::crypto::ring::default_provider());
+        let provider = crate::tls::provider();
         let config = ClientConfig::builder_with_provider(provider)
             .with_safe_default_protocol_versions()
             .map_err(OutboundTlsError::Setup)?

@@ -150,12 +150,14 @@ fn finish_client(mut config: ClientConfig) -> Result<QuicClientConfig, Error> {
     QuicClientConfig::try_from(config).map_err(|error| Error::General(error.to_string()))
 }
 
-fn provider() -> Arc<CryptoProvider> {
+/// Returns the cryptography for all TLS connections.
+#[expect(deprecated, reason = "ring has no post-quantum key exchange, but aws-lc is a far larger C build")]
+pub(crate) fn provider() -> Arc<CryptoProvider> {
     Arc::new(rustls::crypto::ring::default_provider())
 }
 
 fn signature_algorithms() -> WebPkiSupportedAlgorithms {
-    rustls::crypto::ring::default_provider().signature_verification_algorithms
+    provider().signature_verification_algorithms
 }
 
 fn roots(authorities: &[CertificateDer<'static>]) -> Result<RootCertStore, Error> {

@@ -117,9 +117,10 @@ pub fn command(program: impl AsRef<OsStr>) -> Command {
 
 /// Returns the `target/PROFILE` directory that this program was built into.
 pub fn profile_directory() -> Result<PathBuf> {
-    // This program is target/PROFILE/deps/NAME or target/PROFILE/NAME.
+    // This program is target/PROFILE/NAME, or a test in target/PROFILE/build/PACKAGE/HASH/out.
     let program = std::env::current_exe()?;
-    let directory = program.ancestors().skip(1).find(|path| !path.ends_with("deps"));
+    let is_test = program.parent().is_some_and(|parent| parent.ends_with("out"));
+    let directory = program.ancestors().nth(if is_test { 5 } else { 1 });
     Ok(directory.context("this program has no parent directory")?.to_owned())
 }
 

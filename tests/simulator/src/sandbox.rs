@@ -68,7 +68,7 @@ impl Sandbox {
             .and_then(|()| tempfile::tempfile_in(&cache))
             .with_context(|| format!("cannot write to {}", cache.display()))?;
         let guests = find(&artefacts::guest("counter")?.with_file_name(""))?;
-        let library = find(&artefacts::profile_directory()?.join("deps/libshardloom_preload.so"))?;
+        let library = find(&newest_library()?)?;
         Ok(Self { binary, guests, library, cache })
     }
 
@@ -138,4 +138,13 @@ fn contents(mut file: File) -> Result<String> {
     file.rewind()?;
     file.read_to_end(&mut bytes)?;
     Ok(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+/// Returns the last build of the preloaded library. Cargo gives each build of a dependency its own directory.
+fn newest_library() -> Result<PathBuf> {
+    let builds = artefacts::profile_directory()?.join("build/shardloom-preload");
+    let directories = fs::read_dir(&builds).with_context(|| builds.display().to_string())?;
+    let libraries = directories.flatten().map(|build| build.path().join("out/libshardloom_preload.so"));
+    let dated = libraries.filter_map(|library| Some((library.metadata().ok()?.modified().ok()?, library)));
+    Ok(dated.max().with_context(|| format!("{} has no library", builds.display()))?.1)
 }

@@ -67,7 +67,7 @@ impl PendingMessages {
     pub(super) fn flush(&mut self, scratch: &ScratchFile) -> anyhow::Result<()> {
         if !self.batch.is_empty() {
             self.batch_bytes = 0;
-            self.batches.push(scratch.append(&postcard::to_stdvec(&mem::take(&mut self.batch))?)?);
+            self.batches.push(scratch.append(&postcard::to_vec(&mem::take(&mut self.batch))?)?);
         }
         Ok(())
     }
@@ -91,7 +91,7 @@ impl PendingMessages {
                 }
             }
             if !in_flight.is_empty() {
-                stored.blobs.push(blobs.store(&postcard::to_stdvec(&in_flight)?)?);
+                stored.blobs.push(blobs.store(&postcard::to_vec(&in_flight)?)?);
             }
         }
         Ok(stored)

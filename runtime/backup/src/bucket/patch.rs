@@ -46,7 +46,7 @@ pub(super) fn diff(base: &Digest, hashes: &[u8], rows: &[StateRow]) -> anyhow::R
             (None, _) => steps.push(PatchStep::Insert(row.clone())),
         }
     }
-    Ok(postcard::to_stdvec(&steps)?)
+    Ok(postcard::to_vec(&steps)?)
 }
 
 pub(super) fn apply(base: &[StateRow], patch: &[u8]) -> anyhow::Result<Vec<StateRow>> {

@@ -125,7 +125,7 @@ mod tests {
         };
         let entries = FirstEntries::new(&plan, &BTreeMap::from(members)).unwrap();
         let decoded_entries: FirstEntries =
-            postcard::from_bytes(&postcard::to_stdvec(&entries).unwrap()).unwrap();
+            postcard::from_bytes(&postcard::to_vec(&entries).unwrap()).unwrap();
         let (state, decoded_state) = (entries.state(), decoded_entries.state());
         assert_eq!(SnapshotStore::encode(&state).unwrap(), SnapshotStore::encode(&decoded_state).unwrap());
         let control = state.control.unwrap();

@@ -35,7 +35,7 @@ impl BootstrapRecord {
         };
         match bytes.split_first() {
             Some((&VERSION, body)) => {
-                postcard::from_bytes(body).map_err(|error| record_error(error.to_string()))
+                postcard::from_bytes(body).map_err(|error| record_error(format!("{error:?}")))
             }
             Some((newer, _)) => Err(record_error(format!(
                 "found format {newer}, but this build supports format {VERSION}; start the newer binary"
@@ -50,7 +50,7 @@ impl BootstrapRecord {
     }
 
     fn encode(&self) -> Result<Vec<u8>, ClusterError> {
-        postcard::to_extend(self, vec![VERSION]).map_err(|error| ClusterError::IdentityRecord {
+        postcard::to_vec(&(VERSION, self)).map_err(|error| ClusterError::IdentityRecord {
             path: "gossip.db".into(),
             reason: error.to_string(),
         })

@@ -19,7 +19,7 @@ pub use outdated::OutdatedSignal;
 pub const LEVEL_MAX_VARIABLE: &str = "SHARDLOOM_FORMATS_MAX";
 /// Returns the encoded size of a value. A value that cannot be encoded exceeds every limit.
 pub(crate) fn encoded_bytes(value: &impl serde::Serialize) -> u64 {
-    postcard::experimental::serialized_size(value).map_or(u64::from(u32::MAX), |bytes| bytes as u64)
+    postcard::serialized_size(value).map_or(u64::from(u32::MAX), |bytes| bytes as u64)
 }
 
 /// Returns the newest level that this process reads: [`LEVEL`], unless [`LEVEL_MAX_VARIABLE`] sets a lower

@@ -105,7 +105,7 @@ fn level_2_encoding_is_stable() {
 
 #[test]
 fn level_2_examples_cover_commands() {
-    let tag = |(_, command): (_, ControlCommand)| postcard::to_stdvec(&command).unwrap()[0];
+    let tag = |(_, command): (_, ControlCommand)| postcard::to_vec(&command).unwrap()[0];
     let mut tags: Vec<u8> =
         commands().into_iter().map(tag).filter(|tag| COMMAND_TAGS.contains(tag)).collect();
     tags.sort_unstable();

@@ -101,7 +101,7 @@ impl IdentityStore {
         let stored_bytes = table.get_large(KEY_SELF)?;
         let unreadable = |reason: String| ClusterError::IdentityRecord { path: path.clone(), reason };
         let record = match &stored_bytes {
-            Some(bytes) => postcard::from_bytes(bytes).map_err(|error| unreadable(error.to_string()))?,
+            Some(bytes) => postcard::from_bytes(bytes).map_err(|error| unreadable(format!("{error:?}")))?,
             None => IdentityRecord {
                 version: VERSION,
                 node: NodeId(random()?),
@@ -117,7 +117,9 @@ impl IdentityStore {
             )));
         }
         let pending: Option<PendingCertificate> = match table.get_large(KEY_PENDING)? {
-            Some(bytes) => Some(postcard::from_bytes(&bytes).map_err(|error| unreadable(error.to_string()))?),
+            Some(bytes) => {
+                Some(postcard::from_bytes(&bytes).map_err(|error| unreadable(format!("{error:?}")))?)
+            }
             None => None,
         };
         // The pending record is deleted after it replaces the current one, and a crash can occur in between.
@@ -300,7 +302,7 @@ impl IdentityStore {
     fn save_pending(&mut self, pending: Option<PendingCertificate>) -> Result<(), ClusterError> {
         match &pending {
             Some(pending) => {
-                let bytes = postcard::to_stdvec(pending).map_err(|error| ClusterError::IdentityRecord {
+                let bytes = postcard::to_vec(pending).map_err(|error| ClusterError::IdentityRecord {
                     path: "gossip.db".into(),
                     reason: error.to_string(),
                 })?;
@@ -335,7 +337,7 @@ impl IdentityStore {
     }
 
     fn save(&mut self) -> Result<(), ClusterError> {
-        let bytes = postcard::to_stdvec(&self.record).map_err(|error| ClusterError::IdentityRecord {
+        let bytes = postcard::to_vec(&self.record).map_err(|error| ClusterError::IdentityRecord {
             path: "gossip.db".into(),
             reason: error.to_string(),
         })?;
@@ -365,7 +367,7 @@ impl IdentityStore {
 
     /// Saves the addresses of the other members.
     pub fn save_peers(&self, peers: &BTreeMap<NodeId, Addresses>) -> Result<(), ClusterError> {
-        let bytes = postcard::to_stdvec(peers).map_err(|error| ClusterError::IdentityRecord {
+        let bytes = postcard::to_vec(peers).map_err(|error| ClusterError::IdentityRecord {
             path: "gossip.db".into(),
             reason: error.to_string(),
         })?;

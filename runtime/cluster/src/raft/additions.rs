@@ -11,6 +11,7 @@ use serde::de::DeserializeOwned;
 use shardloom_control::ControlState;
 use shardloom_control::legacy;
 use shardloom_control::level::{FormatLevel, LASTING_RULES, STAGED_RESTORES};
+use shardloom_protocol::envelope::{DecodeError, EncodeError};
 
 use crate::formats::encoded_bytes;
 
@@ -24,14 +25,14 @@ type Sections = BTreeMap<String, Vec<u8>>;
 macro_rules! positional_fields {
     ($($level:literal: $($field:ident),+;)+) => {
         /// Appends the additions of all levels up to the state's level.
-        pub(super) fn encode(control: &ControlState, mut body: Vec<u8>) -> Result<Vec<u8>, postcard::Error> {
+        pub(super) fn encode(control: &ControlState, body: &mut Vec<u8>) -> Result<(), EncodeError> {
             $(if control.level() >= FormatLevel($level) {
-                $(body = postcard::to_extend(&control.$field, body)?;)+
+                $(postcard::to_extend(&control.$field, body)?;)+
             })+
             if control.level() >= SECTIONS_LEVEL {
-                body = postcard::to_extend(&encode_sections(control)?, body)?;
+                postcard::to_extend(&encode_sections(control)?, body)?;
             }
-            Ok(body)
+            Ok(())
         }
 
         /// Decodes the additions of all levels up to the snapshot's level.
@@ -39,7 +40,7 @@ macro_rules! positional_fields {
             control: &mut ControlState,
             level: FormatLevel,
             mut rest: &[u8],
-        ) -> Result<(), postcard::Error> {
+        ) -> Result<(), DecodeError> {
             $(if level >= FormatLevel($level) {
                 $((control.$field, rest) = postcard::take_from_bytes(rest)?;)+
             })+
@@ -67,38 +68,38 @@ positional_fields! {
     8: decided, secrets;
 }
 
-fn encode_sections(control: &ControlState) -> Result<Sections, postcard::Error> {
+fn encode_sections(control: &ControlState) -> Result<Sections, EncodeError> {
     let mut sections = Sections::from([
-        ("backups".to_owned(), postcard::to_stdvec(&control.backups)?),
-        ("partial-restores".to_owned(), postcard::to_stdvec(&control.restores.partial)?),
-        ("token-limits".to_owned(), postcard::to_stdvec(&control.access.limits())?),
+        ("backups".to_owned(), postcard::to_vec(&control.backups)?),
+        ("partial-restores".to_owned(), postcard::to_vec(&control.restores.partial)?),
+        ("token-limits".to_owned(), postcard::to_vec(&control.access.limits())?),
     ]);
     if control.level() >= legacy::OPERATIONS {
-        sections.insert("admin-operations".to_owned(), postcard::to_stdvec(&control.admin_operations)?);
+        sections.insert("admin-operations".to_owned(), postcard::to_vec(&control.admin_operations)?);
     }
     if !control.function_locks.is_empty() {
-        sections.insert("function-locks".to_owned(), postcard::to_stdvec(&control.function_locks)?);
+        sections.insert("function-locks".to_owned(), postcard::to_vec(&control.function_locks)?);
     }
     if !control.weigher_config.is_empty() {
-        sections.insert("weigher-config".to_owned(), postcard::to_stdvec(&control.weigher_config)?);
+        sections.insert("weigher-config".to_owned(), postcard::to_vec(&control.weigher_config)?);
     }
     if control.level() >= legacy::FENCES {
-        sections.insert("fences".to_owned(), postcard::to_stdvec(&control.fences)?);
-        sections.insert("last-backup".to_owned(), postcard::to_stdvec(&control.last_backup_unix_ms)?);
+        sections.insert("fences".to_owned(), postcard::to_vec(&control.fences)?);
+        sections.insert("last-backup".to_owned(), postcard::to_vec(&control.last_backup_unix_ms)?);
     }
     if control.level() >= LASTING_RULES {
-        sections.insert("rules-left".to_owned(), postcard::to_stdvec(&control.rules_left)?);
+        sections.insert("rules-left".to_owned(), postcard::to_vec(&control.rules_left)?);
     }
     if !control.applications.is_empty() {
-        sections.insert("applications".to_owned(), postcard::to_stdvec(&control.applications)?);
+        sections.insert("applications".to_owned(), postcard::to_vec(&control.applications)?);
     }
     if control.level() >= STAGED_RESTORES {
-        sections.insert("staged-restores".to_owned(), postcard::to_stdvec(&control.restores.staging)?);
+        sections.insert("staged-restores".to_owned(), postcard::to_vec(&control.restores.staging)?);
     }
     Ok(sections)
 }
 
-fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<(), postcard::Error> {
+fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<(), DecodeError> {
     control.admin_operations = section(sections, "admin-operations")?;
     control.applications = section(sections, "applications")?;
     control.backups = section(sections, "backups")?;
@@ -113,6 +114,6 @@ fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<()
     Ok(())
 }
 
-fn section<T: DeserializeOwned + Default>(sections: &Sections, name: &str) -> Result<T, postcard::Error> {
+fn section<T: DeserializeOwned + Default>(sections: &Sections, name: &str) -> Result<T, DecodeError> {
     sections.get(name).map_or_else(|| Ok(T::default()), |bytes| postcard::from_bytes(bytes))
 }

@@ -19,6 +19,7 @@ use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use shardloom_protocol::envelope::DecodeError;
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::wal::SalvagedWal;
 use shardloom_store::{LogId as WalLog, Record, Wal};
@@ -122,9 +123,7 @@ pub(super) fn level_of(entry: &Entry) -> FormatLevel {
 }
 
 fn encode<T: Serialize>(magic: [u8; 4], version: u8, value: &T) -> LogResult<Bytes> {
-    let mut bytes = magic.to_vec();
-    bytes.push(version);
-    postcard::to_extend(value, bytes).map(Bytes::from).map_err(write_error)
+    postcard::to_vec(&(magic, version, value)).map(Bytes::from).map_err(write_error)
 }
 
 /// Encodes an entry for the write-ahead log.
@@ -156,7 +155,7 @@ enum LogDecodeError {
     )]
     Older(u8),
     #[error("cannot decode a Raft log entry")]
-    Body(#[from] postcard::Error),
+    Body(#[from] DecodeError),
 }
 
 fn decode<T: DeserializeOwned>(magic: [u8; 4], bytes: &[u8]) -> Result<T, LogDecodeError> {

@@ -16,6 +16,7 @@ use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use openraft::{EmptyNode, StoredMembership};
+use shardloom_protocol::envelope::{DecodeError, EncodeError};
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::{DataDir, Db, DbError, DiskSpace, Table};
 use tokio::sync::watch;
@@ -63,7 +64,9 @@ pub enum SnapshotError {
     )]
     OlderVersion { found: u8 },
     #[error("cannot decode the control state snapshot")]
-    Body(#[from] postcard::Error),
+    Body(#[from] DecodeError),
+    #[error("cannot encode the control state snapshot")]
+    Encoding(#[from] EncodeError),
 }
 
 /// Stores the newest snapshot.
@@ -207,10 +210,10 @@ impl SnapshotStore {
 
     /// Encodes a state as a snapshot. Never fails for a state produced by the control log.
     pub fn encode(state: &AppliedState) -> Result<Vec<u8>, SnapshotError> {
-        let mut body = postcard::to_stdvec(&(&state.last, &state.membership, &state.control))?;
+        let mut body = postcard::to_vec(&(&state.last, &state.membership, &state.control))?;
         let level = state.control.as_ref().map_or(LEVEL_MIN, ControlState::level);
         if let Some(control) = &state.control {
-            body = additions::encode(control, body)?;
+            additions::encode(control, &mut body)?;
         }
         let mut bytes = Vec::with_capacity(HEADER_BYTES + body.len());
         bytes.extend(MAGIC);

@@ -6,8 +6,9 @@ use std::ops::Range;
 use wasm_encoder::{
     Alias, CanonicalFunctionSection, CanonicalOption, CodeSection, Component, ComponentAliasSection,
     ComponentExportKind, ComponentExportSection, ComponentSection, ComponentTypeSection, ComponentValType,
-    ExportKind, ExportSection, Function, FunctionSection, ImportSection, InstanceSection, MemArg, MemoryType,
-    Module, ModuleArg, ModuleSection, PrimitiveValType, RawSection, TypeSection, ValType,
+    ExportKind, ExportSection, Function, FunctionSection, ImportSection, InstanceSection, MemArg,
+    MemArgTarget, MemoryType, Module, ModuleArg, ModuleSection, PrimitiveValType, RawSection, TypeSection,
+    ValType,
 };
 use wasmparser::types::{Types, TypesRef};
 use wasmparser::{ComponentInstance, Parser, Payload, ValidPayload, Validator, WasmFeatures};
@@ -39,9 +40,12 @@ impl Layout {
         for payload in Parser::new(0).parse_all(component) {
             let payload = payload.ok()?;
             if let (Some(types), None) = (validator.types(0), validator.types(1)) {
-                sections.extend(payload.as_section());
+                sections.extend(
+                    payload.as_section().map(|(id, range)| (id, range.start as usize..range.end as usize)),
+                );
                 if let Payload::ComponentSection { unchecked_range, .. } = &payload {
-                    components.push((types.component_count(), unchecked_range.clone()));
+                    let range = unchecked_range.start as usize..unchecked_range.end as usize;
+                    components.push((types.component_count(), range));
                 } else if let Payload::ComponentInstanceSection(section) = &payload {
                     for (index, instance) in (types.component_instance_count()..).zip(section.clone()) {
                         if let ComponentInstance::Instantiate { component_index, .. } = instance.ok()? {
@@ -131,7 +135,7 @@ fn append_exports(component: &mut Vec<u8>, first_function: u32) {
 /// Returns a core module whose lists start at address 0 of the guest's memory.
 fn accessor_module() -> Module {
     // The result of `read` is a pointer and a length. It occupies the null address, which guests do not use.
-    let word = |offset| MemArg { offset, align: 2, memory_index: 0 };
+    let word = |offset| MemArg { offset, align: 2, target: MemArgTarget::Memory(0), ordering: None };
     let mut read = Function::new([]);
     read.instructions().i32_const(0).i32_const(0).i32_store(word(0));
     read.instructions().i32_const(0).memory_size(0).i32_const(PAGE_BYTES_LOG2).i32_shl().i32_store(word(4));

@@ -13,6 +13,7 @@ use bytes::Bytes;
 use icu_normalizer::ComposingNormalizer;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use shardloom_protocol::envelope::EncodeError;
 
 use self::rules::Rules;
 use crate::declared::custom_sections;
@@ -70,14 +71,14 @@ impl Site {
     }
 
     /// Returns the names and the contents of the site's custom sections.
-    pub fn encode(&self) -> postcard::Result<[(&'static str, Vec<u8>); 2]> {
-        let mut files = postcard::to_stdvec(self)?;
+    pub fn encode(&self) -> Result<[(&'static str, Vec<u8>); 2], EncodeError> {
+        let mut files = postcard::to_vec(self)?;
         if self.has_rules() {
-            files = postcard::to_extend(&self.rules, files)?;
+            postcard::to_extend(&self.rules, &mut files)?;
         }
         let hints = self.files.iter().map(|(path, file)| (path, &file.hints));
         let hints = BTreeMap::from_iter(hints.filter(|(_, hints)| **hints != FileHints::default()));
-        Ok([(SECTION, files), (HINTS_SECTION, postcard::to_stdvec(&hints)?)])
+        Ok([(SECTION, files), (HINTS_SECTION, postcard::to_vec(&hints)?)])
     }
 
     pub fn has_rules(&self) -> bool {
@@ -92,7 +93,7 @@ impl Site {
 
     fn decode(section: &[u8], hints: Option<&[u8]>) -> Result<Site, String> {
         let (mut site, rest): (Site, _) =
-            postcard::take_from_bytes(section).map_err(|error| error.to_string())?;
+            postcard::take_from_bytes(section).map_err(|error| format!("{error:?}"))?;
         if !rest.is_empty() {
             site.rules = decode_whole(rest)?;
             site.rules.validate()?;
@@ -121,7 +122,7 @@ impl Site {
 }
 
 fn decode_whole<T: DeserializeOwned>(bytes: &[u8]) -> Result<T, String> {
-    match postcard::take_from_bytes(bytes).map_err(|error| error.to_string())? {
+    match postcard::take_from_bytes(bytes).map_err(|error| format!("{error:?}"))? {
         (value, []) => Ok(value),
         _ => Err("it has trailing bytes".into()),
     }

@@ -139,7 +139,7 @@ fn digest_inputs(
 ) -> wasmtime::Result<Digest> {
     let scripts = Vec::from_iter(missing.iter().map(|migration| (&migration.name, &migration.hash)));
     let inputs = (scope.key, connection.sandbox.file().stamp(), scripts, scope.limits, scope.is_read_only);
-    Ok(Digest::compute(&postcard::to_allocvec(&inputs)?))
+    Ok(Digest::compute(&postcard::to_vec(&inputs)?))
 }
 
 /// One attempt to apply the missing migrations. It records its failure when it is dropped, because a timeout

@@ -101,7 +101,7 @@ pub async fn run_command(
 
 pub fn decode_reply<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     postcard::from_bytes(body)
-        .map_err(|error| Problem::new(Code::Internal, format!("invalid reply from the owner: {error}")))
+        .map_err(|error| Problem::new(Code::Internal, format!("invalid reply from the owner: {error:?}")))
 }
 
 /// Like [`execute`], and records the write in the audit log. Statements and SQLite's messages can contain

@@ -132,7 +132,10 @@ async fn handler_receives_query_errors() {
     let long_key_query = format!("- {} get", "k".repeat(513));
     for (request, expected) in [
         ("stock b get", "0"),
-        ("bank b get", "Refused(\"w is not allowed to query \\\"bank\\\": check the name, or deploy it with --grant ask:bank"),
+        (
+            "bank b get",
+            "Refused(\"w is not allowed to query \\\"bank\\\": check the name, or deploy it with --grant ask:bank",
+        ),
         ("gone b get", "Refused(\"workload \\\"gone\\\" not found"),
         (&long_key_query, "Invalid("),
         ("- b nothing", "Declined(\"there is no method"),

@@ -154,7 +154,7 @@ pub fn head(view: &dyn StateView, key: &str) -> Result<Option<EventId>, StateErr
 
 /// Decodes the entries of a staged row.
 pub fn decode_entries(encoded: &[u8]) -> Result<Vec<FeedEntry>, StateError> {
-    postcard::from_bytes(encoded).map_err(|error| StateError::new(format!("cannot decode events: {error}")))
+    postcard::from_bytes(encoded).map_err(|error| StateError::new(format!("cannot decode events: {error:?}")))
 }
 
 pub(super) fn head_row(key: &str) -> Bytes {

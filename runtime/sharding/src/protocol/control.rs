@@ -283,14 +283,13 @@ mod map_bytes {
 
 #[cfg(test)]
 mod tests {
-    use smallvec::smallvec;
 
     use super::*;
     use crate::ids::DiskId;
 
     fn change(base: u64, owner: u64) -> Change {
         let replica = Replica { node: NodeId(owner), disk: DiskId(owner) };
-        Change { shard: ShardId(0), base: Epoch(base), owner: NodeId(owner), replicas: smallvec![replica] }
+        Change { shard: ShardId(0), base: Epoch(base), owner: NodeId(owner), replicas: [replica].into() }
     }
 
     #[test]
@@ -307,8 +306,7 @@ mod tests {
     fn repair_tracks_survivors_while_pending() {
         let mut control = ShardControl::new(1);
         let replica = |node| Replica { node: NodeId(node), disk: DiskId(node) };
-        let three_replica_change =
-            Change { replicas: smallvec![replica(1), replica(2), replica(3)], ..change(0, 1) };
+        let three_replica_change = Change { replicas: [1, 2, 3].map(replica).into(), ..change(0, 1) };
         control.apply_propose(5, &[three_replica_change]);
         control.apply_commit(Term(1), Term(1), Epoch(5), &[ShardId(0)]);
         assert_eq!(control.survivors(ShardId(0)), None);

@@ -21,7 +21,7 @@ pub struct StampRun {
 pub struct LogIndex {
     base: Tail,
     last: Position,
-    runs: SmallVec<[StampRun; 2]>,
+    runs: SmallVec<StampRun, 2>,
 }
 
 impl LogIndex {

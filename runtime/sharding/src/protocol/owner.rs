@@ -55,7 +55,7 @@ pub struct OwnerCore {
     commit: Position,
     /// Whether this node's own disk is a replica in this epoch.
     is_replica: bool,
-    followers: SmallVec<[Follower; 2]>,
+    followers: SmallVec<Follower, 2>,
     learning: Option<Learners>,
     /// Time of the leader's last `Learn` request.
     learn_requested_at: Time,
@@ -140,7 +140,7 @@ impl OwnerCore {
     fn quorum_position(&self, local_durable: Position) -> Position {
         let quorum_acks =
             self.followers.iter().filter(|follower| follower.in_quorum).map(|follower| follower.acked);
-        let mut positions: SmallVec<[Position; 5]> =
+        let mut positions: SmallVec<Position, 5> =
             quorum_acks.chain(self.is_replica.then_some(local_durable)).collect();
         positions.sort_unstable();
         let quorum_size = write_quorum(positions.len());

@@ -49,7 +49,7 @@ pub struct ReplicaCore {
     log: LogIndex,
     /// The position up to which the current log is durable.
     durable: Position,
-    queued: SmallVec<[(WriteSeq, QueuedWrite); 1]>,
+    queued: SmallVec<(WriteSeq, QueuedWrite), 1>,
     owner: Option<OwnerLink>,
     /// The commit position, as reported by the owner.
     commit: Position,

@@ -45,7 +45,7 @@ impl SpareCopy {
     /// Durably replaces the file. If that fails, as on a full disk, removes it: an outdated copy would undo
     /// a checkpoint.
     pub(super) fn write(&self, dir: &Path) -> Result<(), DbError> {
-        let mut bytes = postcard::to_extend(self, Vec::new()).expect("a vector grows as needed");
+        let mut bytes = postcard::to_vec(self).expect("a vector grows as needed");
         bytes.extend(crc32fast::hash(&bytes).to_le_bytes());
         let Err(error) = write_durably(&dir.join(FILE), &bytes, 0o600) else { return Ok(()) };
         tracing::warn!(?error, "a database has no second copy until its next checkpoint");

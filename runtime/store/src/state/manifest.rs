@@ -82,9 +82,9 @@ pub(super) fn encode(layout: &Layout) -> Vec<u8> {
         runs: group.runs.iter().map(run).collect(),
     });
     let tables = layout.tables().into_values().map(|usage| usage.table.info).collect();
-    let header = [&MAGIC[..], &FORMAT_VERSION.to_le_bytes()].concat();
+    let mut copy = [&MAGIC[..], &FORMAT_VERSION.to_le_bytes()].concat();
     let stored = StoredLayout { tables, groups: groups.collect() };
-    let mut copy = postcard::to_extend(&stored, header).expect("a vector grows as needed");
+    postcard::to_extend(&stored, &mut copy).expect("a vector grows as needed");
     copy.extend(crc32fast::hash(&copy).to_le_bytes());
     copy.repeat(2)
 }

@@ -19,7 +19,7 @@ use crate::fixtures::{TEST_TIMEOUT, TestCluster, TestNode, loopback_address, tes
 async fn connect_raw(cluster: &TestCluster, node: Option<u64>, to: &TestNode) -> (Endpoint, Connection) {
     let mut roots = rustls::RootCertStore::empty();
     roots.add(CertificateDer::from_pem_slice(cluster.ca.certificate_pem().as_bytes()).unwrap()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::tls::provider();
     let builder = rustls::ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
@@ -177,7 +177,7 @@ async fn peer_of_an_unsupported_release_is_named_with_the_upgrade_step() {
     let pem = identity.certificates().certificate_pem.clone();
     let certificate = CertificateDer::from_pem_slice(pem.as_bytes()).unwrap();
     let key = PrivateKeyDer::from_pem_slice(identity.key_pem().as_bytes()).unwrap();
-    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let provider = crate::tls::provider();
     let builder = rustls::ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap();

@@ -14,6 +14,11 @@ use tokio_rustls::TlsConnector;
 
 use crate::fixtures::{TEST_TIMEOUT, loopback_address};
 
+#[expect(deprecated, reason = "the tests use the cryptography of the nodes")]
+pub(crate) fn provider() -> Arc<rustls::crypto::CryptoProvider> {
+    Arc::new(rustls::crypto::ring::default_provider())
+}
+
 struct CertificateFiles {
     _directory: tempfile::TempDir,
     certificate: PathBuf,
@@ -49,7 +54,11 @@ async fn accepts_tls_rejects_plain_http() {
     let client = async {
         let mut roots = rustls::RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(files.pem.as_bytes()).unwrap()).unwrap();
-        let config = rustls::ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
+        let config = rustls::ClientConfig::builder_with_provider(provider())
+            .with_safe_default_protocol_versions()
+            .unwrap()
+            .with_root_certificates(roots)
+            .with_no_client_auth();
         let name = ServerName::try_from("localhost").unwrap();
         let tcp = TcpStream::connect(address).await.unwrap();
         let mut stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await.unwrap();

@@ -63,7 +63,7 @@ impl Journal {
     }
 
     pub(crate) fn record(&self, inode: u64, time: u64, change: &impl Serialize) -> io::Result<()> {
-        let change = postcard::to_stdvec(change).map_err(io::Error::other)?;
+        let change = postcard::to_vec(change).map_err(io::Error::other)?;
         let record = [&time.to_le_bytes()[..], &(change.len() as u64).to_le_bytes(), &change].concat();
         File::options().create(true).append(true).open(self.list(inode))?.write_all(&record)
     }

@@ -21,3 +21,29 @@ pub(super) fn source_commit(directory: &Path) -> Option<String> {
     let suffix = if changes.is_empty() { "" } else { "-dirty" };
     Some(format!("{}{suffix}", hashes.get(..COMMIT_DIGITS)?))
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uncommitted_changes_are_marked() {
+        let directory = tempfile::tempdir().unwrap();
+        let root = directory.path();
+        let git = |arguments: &str| {
+            let options = "-c user.name=test -c user.email=test@example.com -c commit.gpgsign=false";
+            let mut git = Command::new("git");
+            git.args(options.split(' ')).args(arguments.split(' ')).current_dir(root);
+            String::from_utf8(git.output().unwrap().stdout).unwrap().trim().to_owned()
+        };
+        std::fs::write(root.join("handler.ts"), "one").unwrap();
+        git("init");
+        assert_eq!(source_commit(root), None);
+        git("add .");
+        git("commit -m first");
+        let commit = git("rev-parse --short=12 HEAD");
+        assert_eq!(source_commit(root), Some(commit.clone()));
+        std::fs::write(root.join("handler.ts"), "two").unwrap();
+        assert_eq!(source_commit(root), Some(format!("{commit}-dirty")));
+    }
+}

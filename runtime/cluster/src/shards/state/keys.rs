@@ -78,12 +78,12 @@ pub(crate) fn state_key(workload: &str, key: &[u8]) -> Bytes {
 }
 
 /// Like [`state_key`], for a lookup. Most keys need no allocation.
-pub(crate) fn lookup_key(workload: &str, key: &[u8]) -> SmallVec<[u8; 128]> {
+pub(crate) fn lookup_key(workload: &str, key: &[u8]) -> SmallVec<u8, 128> {
     let mut out = SmallVec::with_capacity(1 + workload.len() + key.len());
     // Name lengths are limited when batches are encoded, so a longer name matches nothing.
     out.push(u8::try_from(workload.len()).unwrap_or(u8::MAX));
-    out.extend_from_slice(workload.as_bytes());
-    out.extend_from_slice(key);
+    out.extend(workload.as_bytes());
+    out.extend(key);
     out
 }
 

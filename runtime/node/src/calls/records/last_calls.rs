@@ -18,7 +18,7 @@ const RESULTS_MAX: usize = 20;
 const ERASED_MAX: usize = 1_024;
 
 /// The UTF-8 of a method. Most need no allocation.
-type MethodName = SmallVec<[u8; 16]>;
+type MethodName = SmallVec<u8, 16>;
 
 /// A recorded call. It stores a hash of the key, which is shorter and serves equally well for lookups.
 #[derive(Debug)]

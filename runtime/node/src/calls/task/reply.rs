@@ -177,6 +177,6 @@ pub(super) fn empty_reply() -> GuestReply {
 
 /// Returns a reply whose body is encoded with postcard.
 pub(super) fn encoded_reply(value: &impl Serialize) -> Result<GuestReply, StateError> {
-    let body = postcard::to_allocvec(value).map_err(|error| StateError::new(error.to_string()))?;
+    let body = postcard::to_vec(value).map_err(|error| StateError::new(error.to_string()))?;
     Ok(GuestReply { body: body.into(), ..empty_reply() })
 }

@@ -19,7 +19,7 @@ pub(super) struct Round {
     pub(super) epoch: Epoch,
     /// When this leader first saw the proposal applied. `None` while it has only received seals.
     pub(super) started_at: Option<Time>,
-    seals: SmallVec<[Seal; 3]>,
+    seals: SmallVec<Seal, 3>,
     /// All live nodes have sealed, or the wait for them has timed out.
     may_recover: bool,
     /// When `Recover` was last sent to the owner.
@@ -130,7 +130,7 @@ impl Rounds {
             return;
         };
         let Some(owner) = pending.owner else { return };
-        let committed: SmallVec<[Replica; 5]> = control.committed().replicas(shard).collect();
+        let committed: SmallVec<Replica, 5> = control.committed().replicas(shard).collect();
         let source = match (choose_source(rules, &committed, &round.seals, owner), control.survivors(shard)) {
             // An operator has accepted the loss of the other replicas, and of any writes that only they have.
             (RecoverySource::NotYet, Some(survivors)) => choose_survivor(&survivors, &round.seals),

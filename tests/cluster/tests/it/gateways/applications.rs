@@ -124,12 +124,11 @@ fn commands_act_on_whole_releases() {
             let output =
                 git.args(arguments.split(' ')).current_dir(cluster.directory().join("app")).output()?;
             ensure!(output.status.success(), "{output:?}");
-            Ok(String::from_utf8(output.stdout)?.trim().to_owned())
+            Ok(())
         };
         for arguments in ["init", "add .", "commit -m first"] {
             git(arguments)?;
         }
-        let commit = git("rev-parse --short=12 HEAD")?;
         let versions = || field_of_all(cluster, "version");
         deploy(cluster, "", &[])?;
         assert!(deploy(cluster, "", &[])?.contains("app release 1 is already deployed"));
@@ -140,11 +139,8 @@ fn commands_act_on_whole_releases() {
         assert_eq!(result["workloads"][0]["name"], "app-org");
         assert_eq!(versions()?, json!([1, 2, 2, 1]));
         let releases = read_json(cluster, &["releases", "app"])?["releases"].take();
-        assert_eq!(
-            json!([releases[0]["commit"], releases[1]["commit"]]),
-            json!([commit, format!("{commit}-dirty")])
-        );
-        assert!(cluster.cli(&["releases"])?.contains(&commit));
+        // The components were copied here, so nothing shows that they are built from the repository's commit.
+        assert_eq!(json!([releases[0]["commit"], releases[1]["commit"]]), json!([null, null]));
 
         let output = cluster.cli(&["rollback", "app"])?;
         assert!(output.contains("to release 1 (was 2)\n  app-org: version 1 (was 2)"), "{output}");

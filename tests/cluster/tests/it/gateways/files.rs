@@ -10,7 +10,7 @@ use super::{assert_fails, with_gateway};
 fn site(prefix: &str) -> Result<Vec<u8>> {
     let names = ["index.html", "docs/index.html", "caf\u{e9} +menu.HTML"];
     let files = names.map(|name| (name, "text/html", format!("{prefix} {name}")));
-    Ok(postcard::to_stdvec(&("shardloom-files", &files[..], Some("index.html")))?)
+    Ok(postcard::to_vec(&("shardloom-files", &files[..], Some("index.html")))?)
 }
 
 fn deploy(cluster: &Cluster, section: &[u8], key_from: &str) -> Result<String> {
@@ -18,7 +18,7 @@ fn deploy(cluster: &Cluster, section: &[u8], key_from: &str) -> Result<String> {
     // Postcard encodes lengths as WebAssembly does, and 0 is the ID of a custom section.
     std::fs::write(
         &file,
-        postcard::to_extend(&(0u8, section), std::fs::read(artefacts::guest("gateway")?)?)?,
+        [std::fs::read(artefacts::guest("gateway")?)?, postcard::to_vec(&(0u8, section))?].concat(),
     )?;
     cluster.deploy_file(&file, "site", &["--key-from", key_from, "--yes"])
 }

@@ -42,9 +42,10 @@ pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind, is_http: bo
     run(zig.args(sources(directory)?).args(link_inputs).arg("-o").arg(&core))?;
     let core = std::fs::read(&core).context("cannot read the module built by zig")?;
     let core = strip_debug_info(&core)?;
-    let mut encoder = ComponentEncoder::default().validate(true).module(&core)?;
+    let mut encoder = ComponentEncoder::default();
+    encoder.validate(true).module(&core)?;
     if kind != ProjectKind::Workload {
-        encoder = encoder.adapter(wasi_stubs::MODULE, &wasi_stubs::adapter(&core)?)?;
+        encoder.adapter(wasi_stubs::MODULE, &wasi_stubs::adapter(&core)?)?;
     }
     std::fs::write(out, encoder.encode()?).with_context(|| out.display().to_string())
 }
@@ -58,7 +59,8 @@ fn strip_debug_info(module: &[u8]) -> anyhow::Result<Vec<u8>> {
         let is_debug =
             matches!(&payload, Payload::CustomSection(custom) if custom.name().starts_with(".debug"));
         if let (Some((id, range)), false) = (payload.as_section(), is_debug) {
-            stripped_module.section(&RawSection { id, data: &module[range] });
+            stripped_module
+                .section(&RawSection { id, data: &module[range.start as usize..range.end as usize] });
         }
     }
     Ok(stripped_module.finish())

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail};
 use wasm_encoder::{
     BlockType, CodeSection, ExportKind, ExportSection, Function, FunctionSection, ImportSection, MemArg,
-    MemoryType, Module, TypeSection,
+    MemArgTarget, MemoryType, Module, TypeSection,
 };
 use wasmparser::{FuncType, Parser, Payload, TypeRef, ValType};
 
@@ -48,7 +48,7 @@ fn encode_types(types: &[ValType]) -> anyhow::Result<Vec<wasm_encoder::ValType>>
 
 /// Returns the stub of a WASI function. Its result is an error number, and 0 means success.
 fn stub(name: &str) -> Function {
-    const I32: MemArg = MemArg { offset: 0, align: 2, memory_index: 0 };
+    const I32: MemArg = MemArg { offset: 0, align: 2, target: MemArgTarget::Memory(0), ordering: None };
     const I64: MemArg = MemArg { align: 3, ..I32 };
     let mut function = Function::new([]);
     let mut code = function.instructions();

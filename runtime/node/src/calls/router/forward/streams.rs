@@ -272,7 +272,7 @@ async fn write_chunk(writer: &mut (impl AsyncWrite + Unpin), part: &BodyPart) ->
         BodyPart::Data(data) if data.is_empty() => Ok(()),
         BodyPart::Data(data) => write_bytes(writer, data, 0).await,
         BodyPart::Trailers(fields) => {
-            let fields = postcard::to_allocvec(fields).map_err(io::Error::other)?;
+            let fields = postcard::to_vec(fields).map_err(io::Error::other)?;
             write_bytes(writer, &fields, TRAILERS_FLAG).await
         }
         BodyPart::End => write_bytes(writer, b"", 0).await,
@@ -302,7 +302,7 @@ async fn read_chunk(reader: &mut (impl AsyncRead + Unpin)) -> io::Result<BodyPar
     if prefix == bytes {
         return Ok(BodyPart::Data(part.into()));
     }
-    postcard::from_bytes(&part).map(BodyPart::Trailers).map_err(|error| invalid(error.to_string()))
+    postcard::from_bytes(&part).map(BodyPart::Trailers).map_err(|error| invalid(format!("{error:?}")))
 }
 
 /// Sends the request with which every tunnel starts.

@@ -24,7 +24,7 @@ pub(super) fn from_module(module: &[u8], world: &str, kind: ProjectKind) -> anyh
     let mut resolve = Resolve::default();
     let (package, _) = resolve.push_dir(wit.path()).context("cannot load the WIT files")?;
     let world = resolve.select_world(&[package], Some(world))?;
-    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8)?;
+    embed_component_metadata(&mut module, &resolve, world, StringEncoding::UTF8, false)?;
     ComponentEncoder::default()
         .module(&module)?
         .adapter(wasi_stubs::MODULE, &adapter)?

@@ -7,7 +7,8 @@
 
 use anyhow::{Context, ensure};
 use wasm_encoder::{
-    BlockType, CodeSection, Encode, Function, MemArg, Module, RawSection, SectionId, TypeSection, ValType,
+    BlockType, CodeSection, Encode, Function, MemArg, MemArgTarget, Module, RawSection, SectionId,
+    TypeSection, ValType,
 };
 use wasmparser::{DataKind, Operator, Parser, Payload, TypeRef};
 
@@ -44,7 +45,7 @@ pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
             (SectionId::Code, &function_code),
         ];
         let addition = addition.into_iter().find(|(section, _)| *section as u8 == id);
-        let data = &module[range];
+        let data = &module[range.start as usize..range.end as usize];
         match addition {
             Some((_, addition)) => {
                 new_module.section(&RawSection { id, data: &merge_sections(data, addition)? })
@@ -58,7 +59,7 @@ pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
 /// Returns a bump allocator for the current chunk of the arena variable at the address `arena`.
 fn realloc(arena: i32) -> Function {
     const PAGE_BYTES: i32 = 1 << 16;
-    const WORD: MemArg = MemArg { offset: 0, align: 2, memory_index: 0 };
+    const WORD: MemArg = MemArg { offset: 0, align: 2, target: MemArgTarget::Memory(0), ordering: None };
     // The arena's fields. Each is an 8-byte address whose upper half is 0. The first two point to the Go
     // runtime's variables for the end of its own memory and the end of all memory.
     const GO_END: MemArg = MemArg { offset: 16, ..WORD };
@@ -167,7 +168,7 @@ fn section_contents(section: &impl Encode) -> anyhow::Result<Vec<u8>> {
 fn merge_sections(first: &[u8], second: &[u8]) -> anyhow::Result<Vec<u8>> {
     let read_count = |section| {
         let mut reader = wasmparser::BinaryReader::new(section, 0);
-        anyhow::Ok((reader.read_var_u32()?, reader.original_position()))
+        anyhow::Ok((reader.read_var_u32()?, reader.original_position() as usize))
     };
     let ((first_count, first_at), (more_count, more_at)) = (read_count(first)?, read_count(second)?);
     ensure!(more_count == 1, "expected exactly one function to add to the module");
