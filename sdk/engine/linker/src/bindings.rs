@@ -23,14 +23,15 @@ const MONOTONIC_CLOCK: &str = "wasi:clocks/monotonic-clock@0.2.0";
 
 struct Generator<'a> {
     resolve: &'a Resolve,
+    world: WorldId,
     types: Types<'a>,
     glue: Glue,
 }
 
 /// `modules` names the interfaces that JavaScript imports.
 pub(crate) fn generate(resolve: &Resolve, world: WorldId, modules: &[String]) -> Result<(World, Glue)> {
+    let mut generator = Generator { resolve, world, types: Types::new(resolve, world)?, glue: Glue::new() };
     let world = &resolve.worlds[world];
-    let mut generator = Generator { resolve, types: Types::new(resolve), glue: Glue::new() };
     let imported = Vec::from_iter(world.imports.values().filter_map(interface_of));
     let find = |name: &str| imported.iter().copied().find(|id| resolve.id_of(*id).as_deref() == Some(name));
     let modules = modules.iter().map(|name| find(name).with_context(|| format!("{name} is not imported")));
@@ -116,7 +117,7 @@ impl Generator<'_> {
 
     fn import(&mut self, interface: InterfaceId, function: &Function) -> Result<Import> {
         let mangling = CALLBACK.for_func(function);
-        let core = self.resolve.wasm_signature(mangling.import_variant(), function);
+        let core = self.resolve.wasm_signature(self.world, mangling.import_variant(), function);
         let import = WasmImport::Func { interface: Some(&WorldKey::Interface(interface)), func: function };
         let (module, name) = self.resolve.wasm_import_name(mangling, import);
         Ok(Import {
@@ -157,7 +158,7 @@ impl Generator<'_> {
 
     fn export(&mut self, interface: Option<&WorldKey>, function: &Function) -> Result<()> {
         let mangling = CALLBACK.for_func(function);
-        let core = self.resolve.wasm_signature(mangling.export_variant(), function);
+        let core = self.resolve.wasm_signature(self.world, mangling.export_variant(), function);
         let name_of = |kind| {
             self.resolve.wasm_export_name(mangling, WasmExport::Func { interface, func: function, kind })
         };
@@ -165,7 +166,8 @@ impl Generator<'_> {
         self.glue.export(name_of(WasmExportKind::Normal), index, &core.params, &core.results);
         let (task_return, is_result_flat) = if mangling.is_async() {
             self.glue.export_callback(name_of(WasmExportKind::Callback));
-            let (module, name, core) = function.task_return_import(self.resolve, interface, Mangling::Legacy);
+            let (module, name, core) =
+                function.task_return_import(self.resolve, self.world, interface, Mangling::Legacy);
             (Some(self.glue.import(&module, &name, &core.params, &[])), !core.indirect_params)
         } else {
             self.glue.export_post_return(name_of(WasmExportKind::PostReturn), &core.results);

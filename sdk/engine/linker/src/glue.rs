@@ -4,7 +4,7 @@
 use shardloom_engine_abi::{CoreFunction, WALL_CLOCK};
 use wasm_encoder::{
     BlockType, CodeSection, EntityType, ExportKind, ExportSection, Function, FunctionSection, ImportSection,
-    InstructionSink, MemArg, MemoryType, Module, TypeSection, ValType,
+    InstructionSink, MemArg, MemArgTarget, MemoryType, Module, TypeSection, ValType,
 };
 use wit_parser::abi::WasmType;
 
@@ -208,7 +208,7 @@ fn value_type(ty: &WasmType) -> ValType {
 }
 
 fn slot_at(slot: u32) -> MemArg {
-    MemArg { offset: u64::from(slot) * 8, align: 2, memory_index: 0 }
+    MemArg { offset: u64::from(slot) * 8, align: 2, target: MemArgTarget::Memory(0), ordering: None }
 }
 
 fn load(code: &mut InstructionSink<'_>, ty: ValType, slot: u32) {

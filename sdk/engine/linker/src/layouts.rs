@@ -3,7 +3,7 @@
 use anyhow::{Context, Result, bail};
 use heck::ToLowerCamelCase;
 use shardloom_engine_abi::{self as abi, Endpoint, Field, Name, Shape, Style, TypeIndex, Variant, World};
-use wit_parser::{Handle, Int, Resolve, SizeAlign, Type, TypeDefKind, TypeId};
+use wit_parser::{Handle, Int, Resolve, SizeAlign, Type, TypeDefKind, TypeId, WorldId};
 
 pub(crate) struct Types<'a> {
     resolve: &'a Resolve,
@@ -15,10 +15,10 @@ pub(crate) struct Types<'a> {
 }
 
 impl<'a> Types<'a> {
-    pub(crate) fn new(resolve: &'a Resolve) -> Types<'a> {
+    pub(crate) fn new(resolve: &'a Resolve, world: WorldId) -> Result<Types<'a>> {
         let mut sizes = SizeAlign::default();
-        sizes.fill(resolve);
-        Types { resolve, sizes, described: Vec::new(), resources: Vec::new(), world: World::default() }
+        sizes.fill(resolve, world)?;
+        Ok(Types { resolve, sizes, described: Vec::new(), resources: Vec::new(), world: World::default() })
     }
 
     pub(crate) fn name(&mut self, name: &str) -> Name {

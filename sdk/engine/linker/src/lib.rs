@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context, Result, anyhow};
 use serde::Deserialize;
-use wit_component::{ComponentEncoder, StringEncoding};
+use wit_component::{ComponentEncoder, StringEncoding, embed_component_metadata};
 use wit_parser::{Resolve, SourceMap, UnresolvedPackageGroup};
 
 #[derive(Deserialize)]
@@ -59,9 +59,10 @@ extern "C" fn describe() -> bool {
 
         let (description, glue) = bindings::generate(&resolve, world, &request.modules)?;
         let mut glue = glue.encode();
-        wit_component::embed_component_metadata(&mut glue, &resolve, world, StringEncoding::UTF8)?;
+        let canonical_names = false;
+        embed_component_metadata(&mut glue, &resolve, world, StringEncoding::UTF8, canonical_names)?;
         GLUE.set(glue);
-        Ok(postcard::to_allocvec(&description)?)
+        Ok(postcard::to_vec(&description)?)
     })
 }
 

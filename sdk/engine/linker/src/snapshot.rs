@@ -39,7 +39,8 @@ pub(crate) fn with_memory(module: &[u8], memory: &[u8]) -> Result<Vec<u8>> {
             }
             other => {
                 if let Some((id, range)) = other.as_section() {
-                    result.section(&RawSection { id, data: &module[range] });
+                    let data = &module[usize::try_from(range.start)?..usize::try_from(range.end)?];
+                    result.section(&RawSection { id, data });
                 }
             }
         }
