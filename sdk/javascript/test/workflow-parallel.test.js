@@ -124,7 +124,7 @@ describe("step.call", () => {
   it("leaves a dead letter for a large reply or an unknown method", async () => {
     for (const [method, pattern] of [["reserve", /bytes/], ["missing", /no public method/]]) {
       world.reset();
-      await run.start(method, 50_000);
+      await run.start(method, 1024 * 1024);
       assert.match((await settle())[0].val, pattern);
       assert.deepEqual([await outline(run), ownState(stock)], [["reserve waiting"], {}]);
     }

@@ -39,7 +39,7 @@ describe("a page of another origin", { skip, timeout: 60_000 }, () => {
    *
    * @param {Server} server of the page
    * @param {string} path
-   * @param {RequestInit} options
+   * @param {Omit<RequestInit, "body" | "signal"> & { body?: string }} options
    */
   async function ask(server, path, options) {
     const page = await browser.newPage();
