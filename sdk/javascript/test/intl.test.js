@@ -44,7 +44,6 @@ test("the defaults are en-US and UTC", () => {
   }
 });
 
-// Node.js 20 lacks these, or follows an older edition of the standard.
 test("iso8601, hour12, offsets and zone names follow the current standard", () => {
   const format = (/** @type {string} */ locale, /** @type {Record<string, unknown>} */ options) => new DateTimeFormat(locale, options).format(0);
   assert.equal(format("en", { calendar: "iso8601", era: "short", year: "numeric", month: "short", day: "numeric" }), "Jan 1, 1970 AD");

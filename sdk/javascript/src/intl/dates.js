@@ -20,11 +20,14 @@ const METHODS = {
 const millisecondsOf = (date = Date.now()) => [String(new Date(Number(date)).getTime())];
 
 /**
- * As in V8, the text has a plain space where the parts have a narrow one.
+ * As in V8, a plain space replaces the narrow one of CLDR.
  *
- * @type {(formatter: Formatter, date: unknown) => string}
+ * @param {string} text
  */
-const dateText = (formatter, date) => textOf(formatter, millisecondsOf(date)).replaceAll("\u202f", " ");
+const withPlainSpaces = (text) => text.replaceAll("\u202f", " ");
+
+/** @type {(formatter: Formatter, date: unknown) => string} */
+const dateText = (formatter, date) => withPlainSpaces(textOf(formatter, millisecondsOf(date)));
 
 export class DateTimeFormat extends Service {
   #format = (/** @type {unknown} */ date) => dateText(formatterIn(this), date);
@@ -43,7 +46,7 @@ export class DateTimeFormat extends Service {
 
   /** @param {unknown} [date] */
   formatToParts(date) {
-    return partsOf(formatterIn(this), millisecondsOf(date));
+    return partsOf(formatterIn(this), millisecondsOf(date)).map(({ type, value }) => ({ type, value: withPlainSpaces(value) }));
   }
 
   formatRange() {

@@ -1,4 +1,4 @@
-// The known differences between a node (CLDR 49, tzdb 2026f) and Node.js (CLDR 48, tzdb 2025c).
+// The known differences between a node (CLDR 49, tzdb 2026f) and Node.js (CLDR 48, tzdb 2026e).
 //
 // Each rule selects some cases, and erases one difference from both outcomes. Whatever remains must be equal.
 
@@ -34,7 +34,7 @@ const replacing = (pattern, replacement) => (outcome) => ({
 const zoneName = (outcome) => replacing(new RegExp(escaped(outcome.parts?.find(({ type }) => type === "timeZoneName")?.value ?? "\0"), "g"), "")(outcome);
 
 /** @param {string} text */
-const escaped = (text) => text.replace(/[+()[\].]/g, "\\$&").replaceAll("\u202f", "[ \u202f]");
+const escaped = (text) => text.replace(/[+()[\].]/g, "\\$&");
 /** @type {(words: string, word: string) => boolean} */
 const among = (words, word) => words.split(/\s+/).includes(word);
 /** @param {Case} input */
@@ -48,11 +48,6 @@ const cityOf = (input) => input.options.timeZone?.split("/").at(-1);
 
 /** @type {Rule[]} */
 const RULES = [
-  {
-    name: "tzdb: new rules in Canada, Cuba, Morocco and Moldova",
-    applies: (input) => among("Vancouver Edmonton Inuvik Winnipeg Havana Casablanca El_Aaiun", cityOf(input)) ? yearOf(input) >= 2026 : cityOf(input) === "Chisinau" && yearOf(input) >= 2022,
-    erase: output,
-  },
   {
     name: LONG_ZONE_NAMES,
     applies: hasLongZoneName,
@@ -98,7 +93,16 @@ const RULES = [
     applies: ({ locale, options }) => locale === "th" && options.timeZone && (options.era || (options.hour && !options.minute && options.timeZoneName) || (options.weekday && options.hour && !options.minute)),
     erase: () => ({}),
   },
-  { name: "CLDR: older Buddhist patterns have a plain space before AM", applies: (input) => isDate(input) && input.locale === "th", erase: replacing(/\u202f/, " ") },
+  {
+    name: "CLDR: 48.2 changed the patterns of an hour with a zone",
+    applies: ({ options }) => options.hour && !options.minute && options.timeZoneName,
+    erase: (outcome) => output(resolved("hour")(outcome)),
+  },
+  {
+    name: "standard: a currency's digits now apply only to the standard notation",
+    applies: ({ options }) => options.style === "currency" && (options.notation ?? "standard") !== "standard",
+    erase: ({ error }) => ({ error }),
+  },
   {
     name: "engine: a compact amount has its currency where other amounts do",
     applies: ({ locale, options }) => locale === "de-AT" && options.style === "currency" && options.notation === "compact",
@@ -125,6 +129,8 @@ const RULES = [
     erase: resolved("era", "year", "month", "day", "hour", "minute", "second", "fractionalSecondDigits", "timeZoneName"),
   },
   { name: "resolvedOptions: V8 misreads the hour's width in h11 and h24", applies: ({ options }) => among("h11 h24", options.hourCycle), erase: resolved("hour") },
+  { name: "resolvedOptions: the standard has added the notation of plurals", applies: ({ service }) => service === "PluralRules", erase: resolved("notation") },
+  { name: "resolvedOptions: V8 names the default collation of Chinese", applies: ({ service, locale }) => service === "Collator" && locale.startsWith("zh"), erase: resolved("collation") },
   { name: "resolvedOptions: V8 loses accounting without a sign", applies: ({ options }) => options.signDisplay === "never", erase: resolved("currencySign") },
   { name: "resolvedOptions: V8 loses the priority of stripped zeros", applies: ({ options }) => options.trailingZeroDisplay, erase: resolved("roundingPriority") },
 ];
