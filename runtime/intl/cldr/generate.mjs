@@ -1,6 +1,6 @@
 // Writes `patterns.txt`, the part of CLDR that ECMA-402 needs and that ICU4X's compiled data omits.
 //
-//     npm install --prefix DIR --legacy-peer-deps cldr-core@48.0.0 cldr-dates-full@48.0.0 cldr-numbers-full@48.0.0 \
+//     npm install --prefix DIR --legacy-peer-deps cldr-core@48.2.0 cldr-dates-full@48.2.0 cldr-numbers-full@48.2.0 \
 //       cldr-cal-buddhist-full@39.0.0 cldr-cal-persian-full@46.1.0
 //     node generate.mjs DIR
 //

@@ -31,7 +31,8 @@ impl PluralRules {
 impl Format for PluralRules {
     fn resolved_options(&self) -> Vec<Pair> {
         let categories = self.rules.categories().map(name).collect::<Vec<_>>().join(",");
-        let own = vec![pair("type", self.kind), pair("pluralCategories", categories)];
+        let own =
+            vec![pair("type", self.kind), pair("notation", "standard"), pair("pluralCategories", categories)];
         [own, self.rounding.resolved_options()].concat()
     }
 

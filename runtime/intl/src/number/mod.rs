@@ -100,7 +100,7 @@ impl NumberFormat {
                     None => symbols.get("currencyPattern")?,
                 };
                 let digits = measure::currency_digits(code)?;
-                (pattern, (digits, digits))
+                (pattern, if notation == "standard" { (digits, digits) } else { (0, 3) })
             }
             Style::Decimal | Style::Unit { .. } => (symbols.get("decimalPattern")?, (0, 3)),
         };

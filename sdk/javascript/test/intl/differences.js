@@ -94,16 +94,6 @@ const RULES = [
     erase: () => ({}),
   },
   {
-    name: "CLDR: 48.2 changed the patterns of an hour with a zone",
-    applies: ({ options }) => options.hour && !options.minute && options.timeZoneName,
-    erase: (outcome) => output(resolved("hour")(outcome)),
-  },
-  {
-    name: "standard: a currency's digits now apply only to the standard notation",
-    applies: ({ options }) => options.style === "currency" && (options.notation ?? "standard") !== "standard",
-    erase: ({ error }) => ({ error }),
-  },
-  {
     name: "engine: a compact amount has its currency where other amounts do",
     applies: ({ locale, options }) => locale === "de-AT" && options.style === "currency" && options.notation === "compact",
     erase: (outcome) => ({ ...output(outcome), text: [...(outcome.text ?? "")].sort().join("") }),
@@ -129,7 +119,6 @@ const RULES = [
     erase: resolved("era", "year", "month", "day", "hour", "minute", "second", "fractionalSecondDigits", "timeZoneName"),
   },
   { name: "resolvedOptions: V8 misreads the hour's width in h11 and h24", applies: ({ options }) => among("h11 h24", options.hourCycle), erase: resolved("hour") },
-  { name: "resolvedOptions: the standard has added the notation of plurals", applies: ({ service }) => service === "PluralRules", erase: resolved("notation") },
   { name: "resolvedOptions: V8 names the default collation of Chinese", applies: ({ service, locale }) => service === "Collator" && locale.startsWith("zh"), erase: resolved("collation") },
   { name: "resolvedOptions: V8 loses accounting without a sign", applies: ({ options }) => options.signDisplay === "never", erase: resolved("currencySign") },
   { name: "resolvedOptions: V8 loses the priority of stripped zeros", applies: ({ options }) => options.trailingZeroDisplay, erase: resolved("roundingPriority") },
