@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
+use openraft::rt::WatchReceiver;
 use shardloom_sharding::ids::{ClusterId, NodeId};
 use shardloom_store::{DataDirError, DbError, EXIT_DAMAGED, EXIT_NEWER_BUILD, WalError};
 use shardloom_transport::{IdentityError, TokenError, TransportError};
@@ -141,7 +142,7 @@ pub enum ClusterError {
 impl ClusterError {
     /// Describes why Raft is no longer running.
     pub(crate) fn raft_stopped(raft: &crate::raft::Raft) -> ClusterError {
-        let fatal = raft.metrics().borrow().running_state.clone().err();
+        let fatal = raft.metrics().borrow_watched().running_state.clone().err();
         let reason = fatal.map_or_else(|| "the Raft task has stopped".to_owned(), |fatal| fatal.to_string());
         ClusterError::Raft { reason }
     }

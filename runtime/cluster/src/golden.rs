@@ -12,14 +12,13 @@ mod level_6;
 mod level_7;
 mod level_8;
 mod level_9;
+mod raft;
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest};
-use openraft::{
-    CommittedLeaderId, EmptyNode, EntryPayload, Membership, SnapshotMeta, StoredMembership, Vote,
-};
+use openraft::raft::AppendEntriesRequest;
+use openraft::{EntryPayload, SnapshotMeta};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_protocol::workload::{BodyMode, HttpSpec, InstanceReuse, WorkloadLimits, WorkloadSpec};
@@ -39,8 +38,10 @@ use crate::control_log::writer::WriteError;
 use crate::leadership::inputs::LeaderUpdate;
 use crate::nodes::identity::LogStatus;
 use crate::nodes::join::{AttachRequest, JoinRejection, JoinRequest, JoinResponse};
+use crate::raft::wire::{AppendResponse, RaftResponse, RaftRpc};
 use crate::raft::{
-    AppliedState, Entry, LogId, RaftRpc, SnapshotStore, StateMachine, encode_entry, encode_register,
+    AppliedState, Entry, LogId, Membership, SnapshotStore, StateMachine, StoredMembership, Vote,
+    encode_entry, encode_register, log_id,
 };
 use shardloom_control::operations::{
     AddMember, ChangeVersion, Commit, CreateAccessToken, CreateToken, DeployWorkload, DropToken, Note,
@@ -199,7 +200,7 @@ fn commands() -> Vec<(&'static str, ControlCommand)> {
 }
 
 fn log_id_at(index: u64) -> LogId {
-    LogId::new(CommittedLeaderId::new(1, NodeId(1)), index)
+    log_id(1, NodeId(1), index)
 }
 
 fn entries() -> Vec<(&'static str, Entry)> {
@@ -210,9 +211,8 @@ fn entries() -> Vec<(&'static str, Entry)> {
     commands().into_iter().enumerate().map(entry).collect()
 }
 
-fn membership() -> Membership<NodeId, EmptyNode> {
-    let nodes = BTreeMap::from([1, 2].map(|node| (NodeId(node), EmptyNode::default())));
-    Membership::new(vec![[NodeId(1)].into()], nodes)
+fn membership() -> Membership {
+    Membership::new_with_defaults(vec![[NodeId(1)].into()], [NodeId(2)])
 }
 
 /// Returns the state after applying all examples.
@@ -263,18 +263,11 @@ fn encodings() -> Vec<(String, Vec<u8>)> {
         leader_commit: Some(log_id_at(38)),
     };
     add("raft-append", message(MessageKind::Raft, &RaftRpc::Append(append)));
-    let request = VoteRequest::new(Vote::new(8, NodeId(2)), Some(log_id_at(42)));
-    add("raft-vote", message(MessageKind::Raft, &RaftRpc::Vote(request)));
-    let meta = SnapshotMeta {
-        last_log_id: state.last,
-        last_membership: state.membership.clone(),
-        snapshot_id: "1-25".into(),
-    };
-    add(
-        "raft-snapshot",
-        message(MessageKind::Raft, &RaftRpc::Snapshot { vote, meta, data: vec![1, 2, 3].into() }),
-    );
-    let response: Result<AppendEntriesResponse<NodeId>, String> = Ok(AppendEntriesResponse::Conflict);
+    let request = RaftRpc::Vote { vote: Vote::new(8, NodeId(2)), last_log_id: Some(log_id_at(42)) };
+    add("raft-vote", message(MessageKind::Raft, &request));
+    let meta = SnapshotMeta { last_log_id: state.last, last_membership: state.membership.clone() };
+    add("raft-snapshot", message(MessageKind::Raft, &RaftRpc::snapshot(vote, meta, vec![1, 2, 3].into())));
+    let response: RaftResponse<AppendResponse> = Ok(AppendResponse::Conflict);
     add("raft-append-reply", message(MessageKind::RaftReply, &response));
     add("write", message(MessageKind::Write, &drop_token));
     let replies: [Result<ControlReply, WriteError>; 6] = [

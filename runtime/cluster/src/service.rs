@@ -4,6 +4,8 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use openraft::ReadPolicy;
+use openraft::rt::WatchReceiver;
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_sharding::protocol::messages::{PeerMessage, ToLeader};
@@ -218,14 +220,14 @@ impl Services {
             // Raft membership and removals need a linearizable read, because another leader may have changed
             // them.
             let needs_fresh_read = request.logs == LogStatus::Lost || !self.admission.is_member(sender);
-            if needs_fresh_read && self.raft.ensure_linearizable().await.is_err() {
+            if needs_fresh_read && self.raft.ensure_linearizable(ReadPolicy::ReadIndex).await.is_err() {
                 Err(JoinRejection::NotNow(
                     "the contacted node is not the leader or cannot reach a quorum".into(),
                 ))
             } else {
                 match self.admission.attach(sender, request, alive).await {
                     Ok(()) if send_vote => {
-                        let vote = self.raft.metrics().borrow().vote;
+                        let vote = self.raft.metrics().borrow_watched().vote;
                         return envelope::encode(MessageKind::AttachReply, &Ok::<_, JoinRejection>(vote));
                     }
                     verdict => verdict,

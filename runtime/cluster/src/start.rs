@@ -60,6 +60,7 @@ use crate::shards::shell::{Shell, ShellParts};
 use crate::shards::space_monitor;
 use crate::shards::state::{self, SnapshotSender, SnapshotSource, StateLinks, StateOptions, StateWorkers};
 use crate::voting::candidacy::ElectionGate;
+use crate::voting::elections;
 use crate::voting::group::VoterReconciler;
 use crate::voting::observer::GroupObserver;
 use crate::voting::reachability::ReachabilityReporter;
@@ -252,6 +253,12 @@ async fn assemble(
         net.set_identity(&identity.become_member(signed_certificates)?)?;
     }
     let cluster = identity.cluster().ok_or(ClusterError::NoCluster)?;
+    let mut tasks = JoinSet::new();
+    let elections = elections::run(group.raft.clone(), options.raft.clone(), voting_right.clone());
+    tasks.spawn(async move {
+        elections.await;
+        Ok(())
+    });
     let serving_table = Arc::new(ServingTable::default());
     let status = Arc::new(StatusCell::default());
     let tokens = Arc::new(JoinTokenTracker::default());
@@ -321,7 +328,6 @@ async fn assemble(
     };
     serving_table.init(shard_count);
     let gossip = start_gossip(options, cluster, node, recovery.boot, &identity, &group.applied).await?;
-    let mut tasks = JoinSet::new();
     // These tasks let the members find each other and elect a leader, which raises the level to the floor.
     let raiser = LevelRaiser::new(node, group.raft.clone(), group.applied.clone(), group.builds.clone());
     tasks.spawn(async move {

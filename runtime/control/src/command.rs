@@ -197,6 +197,13 @@ impl ControlCommand {
     }
 }
 
+/// Raft's log messages include this text, so it omits the contents, which may be large or confidential.
+impl std::fmt::Display for ControlCommand {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("control command")
+    }
+}
+
 impl From<AdminStep> for ControlCommand {
     fn from(step: AdminStep) -> ControlCommand {
         ControlCommand::AdminStep(Box::new(step))

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
+use openraft::rt::WatchReceiver;
 use shardloom_sharding::ids::NodeId;
 
 use crate::control_log::builds::{BuildFetcher, MemberBuild};
@@ -48,7 +49,7 @@ impl LevelRaiser {
         let mut metrics = self.raft.metrics();
         // A new leader knows the level and the members only once it has applied an entry of its own term.
         while metrics
-            .wait_for(|metrics| {
+            .wait_until(|metrics| {
                 metrics.state == ServerState::Leader
                     && metrics.last_applied.is_some_and(|last| last.leader_id.term == metrics.current_term)
             })

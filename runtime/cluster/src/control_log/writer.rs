@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::rt::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
@@ -99,7 +100,7 @@ impl ControlWriter {
 
     /// Returns the leader, if known.
     pub fn leader(&self) -> Option<NodeId> {
-        self.raft.metrics().borrow().current_leader
+        self.raft.metrics().borrow_watched().current_leader
     }
 
     /// Writes a command and waits until it is applied locally, so that this node's state reflects it.
@@ -153,6 +154,10 @@ impl ControlWriter {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => {
                 Err(WriteError::NotLeader { leader: forward.leader_id })
             }
+            // Another node may have a copy of the entry, and may still commit it.
+            Err(RaftError::APIError(ClientWriteError::LogEntryDiscarded(_))) => {
+                Err(WriteError::Unknown("the leader changed while it was being written".into()))
+            }
             Err(error) => Err(WriteError::Unknown(error.to_string())),
         }
     }
@@ -160,7 +165,7 @@ impl ControlWriter {
     /// Returns false if this node is the leader and no quorum has acknowledged it recently.
     fn has_recent_quorum(&self) -> bool {
         let (now, metrics) = (clock::now(), self.raft.metrics());
-        let metrics = metrics.borrow();
+        let metrics = metrics.borrow_watched();
         if metrics.current_leader != Some(self.peers.me()) {
             // Leave it to Raft to report the leader.
             return true;

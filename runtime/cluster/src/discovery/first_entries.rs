@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use openraft::{CommittedLeaderId, Membership, StoredMembership};
 use serde::{Deserialize, Serialize};
 use shardloom_control::operations::{AddMember, CreateToken, RaiseLevel};
 use shardloom_control::{Addresses, Author, BootstrapConfig, ControlCommand, ControlState, Member, level};
@@ -16,7 +15,7 @@ use crate::ClusterError;
 use crate::control_log::writer::with_timestamp;
 use crate::formats::highest;
 use crate::nodes::identity::{IdentityStore, random};
-use crate::raft::{AppliedState, LogId, SnapshotStore};
+use crate::raft::{AppliedState, Membership, SnapshotStore, StoredMembership, log_id};
 
 /// The term of the entries, which precedes any election.
 const TERM: Term = Term(0);
@@ -66,10 +65,10 @@ impl FirstEntries {
             // A rejection is deterministic, so all nodes reach the same state.
             let _ = ControlState::apply(&mut control, index, TERM, entry.clone());
         }
-        let last = LogId::new(CommittedLeaderId::new(TERM.0, NodeId(0)), self.0.len() as u64);
+        let last = log_id(TERM.0, NodeId(0), self.0.len() as u64);
         let members = control.iter().flat_map(|control| control.members.keys().copied());
         let voters: BTreeSet<NodeId> = members.collect();
-        let membership = StoredMembership::new(Some(last), Membership::new(vec![voters], ()));
+        let membership = StoredMembership::new(Some(last), Membership::from(voters));
         AppliedState { last: Some(last), membership, control }
     }
 

@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use openraft::{EmptyNode, Membership, ServerState};
+use openraft::ServerState;
+use openraft::rt::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{NodeId, Replica, ShardId, Term};
@@ -15,7 +16,7 @@ use shardloom_sharding::protocol::timing::Time;
 
 use crate::leadership::earlier_leaders::EarlierLeaders;
 use crate::nodes::peers::Peers;
-use crate::raft::{HeartbeatLedger, LogId, Raft, RaftMetrics, SharedAppliedState};
+use crate::raft::{HeartbeatLedger, LogId, Membership, Raft, RaftMetrics, SharedAppliedState};
 use shardloom_control::{ControlState, MembershipState};
 
 /// The member status that the leader broadcasts periodically. It is a hint for `status` and for routing, and
@@ -81,8 +82,6 @@ pub struct LeaderDriver {
     /// The voters' reports about earlier leaders.
     pub earlier: EarlierLeaders,
     leader: Option<(NodeId, Term)>,
-    /// The term in which this node is leader, and its last log index when that was first observed.
-    won: Option<(Term, u64)>,
     /// The term in which this node is leader, set once it has applied the log that it had at its election.
     elected: Option<Term>,
     members: Vec<Member>,
@@ -104,7 +103,6 @@ impl LeaderDriver {
             earlier: EarlierLeaders::new(me, peers, ledger.clone()),
             ledger,
             leader: None,
-            won: None,
             elected: None,
             members: Vec::new(),
             compiling: BTreeSet::new(),
@@ -136,13 +134,7 @@ impl LeaderDriver {
             self.unavailable.clear();
             changes.events.push(LeaderEvent::Deposed);
         }
-        if !is_leader {
-            self.won = None;
-        } else if self.won.is_none_or(|(won, _)| won != term) {
-            self.won = Some((term, metrics.last_log_index.unwrap_or(0)));
-        }
-        let caught_up = |(term, end)| has_caught_up(applied.read().last, self.me, term, end);
-        if self.elected.is_none() && self.won.is_some_and(caught_up) {
+        if is_leader && self.elected.is_none() && has_caught_up(applied.read().last, self.me, term) {
             self.elected = Some(term);
             // The core must know the state written by earlier leaders before it acts.
             changes.events.extend(self.control_changed(applied));
@@ -152,7 +144,7 @@ impl LeaderDriver {
                 .log_id()
                 .map_or(0, |membership_term| membership_term.leader_id.term);
             // If this leader wrote the current membership, those voters are not the ones that elected it.
-            let electors = match membership_term < term.0 && self.ledger.was_elected_since_startup(term) {
+            let electors = match membership_term < term.0 {
                 true => metrics.membership_config.membership().get_joint_config().clone(),
                 false => Vec::new(),
             };
@@ -241,7 +233,7 @@ impl LeaderDriver {
     pub fn tick(&mut self, raft: &Raft, now: Time) -> Option<LeaderEvent> {
         let term = self.elected?;
         // Use the newest membership in this node's log, even if uncommitted. See `protocol::voters`.
-        let membership = raft.metrics().borrow().membership_config.clone();
+        let membership = raft.metrics().borrow_watched().membership_config.clone();
         let quorum_sent_at = quorum_acked_at(&self.ledger, term, membership.membership(), now)?;
         Some(LeaderEvent::QuorumAcked { sent: quorum_sent_at })
     }
@@ -299,35 +291,26 @@ fn starts_new_weights(before: Option<(Digest, u64)>, after: Option<(Digest, u64)
 
 /// Returns the send time of the newest heartbeat acknowledged by a quorum of each voter set. There are two
 /// sets during a membership change.
-fn quorum_acked_at(
-    ledger: &HeartbeatLedger,
-    term: Term,
-    membership: &Membership<NodeId, EmptyNode>,
-    now: Time,
-) -> Option<Time> {
+fn quorum_acked_at(ledger: &HeartbeatLedger, term: Term, membership: &Membership, now: Time) -> Option<Time> {
     ledger.quorum_sent_at(term.0, membership.get_joint_config(), now)
 }
 
-/// Returns whether a leader has applied everything that may have been committed before its election: its log
-/// up to the index it had then, including an entry of its own term. That entry alone is not enough, because a
-/// leader that restarts quickly resumes its old term.
-fn has_caught_up(last: Option<LogId>, me: NodeId, term: Term, end: u64) -> bool {
-    last.is_some_and(|last| {
-        last.leader_id.term == term.0 && last.leader_id.node_id == me && last.index >= end
-    })
+/// Returns whether a leader has applied everything that may have been committed before its election. An
+/// entry of its own term proves that, because a restarted leader never resumes its old term.
+fn has_caught_up(last: Option<LogId>, me: NodeId, term: Term) -> bool {
+    last.is_some_and(|last| last.leader_id.term == term.0 && last.leader_id.node_id == me)
 }
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::*;
+    use crate::raft::log_id;
 
     #[test]
     fn joint_membership_needs_both_quorums() {
         let (me, now) = (NodeId(1), Time(9));
         let set = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect::<BTreeSet<NodeId>>();
-        let joint = Membership::new(vec![set(&[1, 2, 3, 4, 5]), set(&[1, 6, 7])], None);
+        let joint = Membership::new_with_defaults(vec![set(&[1, 2, 3, 4, 5]), set(&[1, 6, 7])], []);
         let ledger = HeartbeatLedger::new(me, Time(0));
         ledger.vote(3, me, || Time(1));
         for node in [2, 6, 7] {
@@ -352,14 +335,11 @@ mod tests {
     #[test]
     fn leader_starts_after_applying_log() {
         let me = NodeId(1);
-        let applied = |term, index| Some(LogId::new(CommittedLeaderId::new(term, me), index));
-        let caught_up = |last| has_caught_up(last, me, Term(4), 9);
+        let applied = |term, index| Some(log_id(term, me, index));
+        let caught_up = |last| has_caught_up(last, me, Term(4));
         assert!(!caught_up(None));
         assert!(!caught_up(applied(3, 9)), "nothing of its own term");
-        assert!(
-            !caught_up(applied(4, 8)),
-            "it has started again in its term, and applies what it had committed"
-        );
+        assert!(!caught_up(Some(log_id(4, NodeId(0), 9))), "another leader of the same term");
         assert!(caught_up(applied(4, 9)) && caught_up(applied(4, 12)));
     }
 }

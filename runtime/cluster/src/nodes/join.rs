@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use openraft::Vote;
+use openraft::impls::leader_id_adv::LeaderId;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::{Boot, ClusterId, NodeId};
@@ -239,7 +239,7 @@ const PERMANENT_REJECTION_WAIT: Duration = Duration::from_secs(10);
 /// # Cancel safety
 ///
 /// If cancelled, the node must retry on its next start.
-pub async fn rejoin(peers: &Peers, member: &Member, boot: Boot) -> Result<Vote<NodeId>, ClusterError> {
+pub async fn rejoin(peers: &Peers, member: &Member, boot: Boot) -> Result<Vote, ClusterError> {
     let node = member.node;
     if peers.known().is_empty() {
         return Err(ClusterError::LogsLost { why: "no other member is known".into() });
@@ -272,12 +272,13 @@ pub async fn rejoin(peers: &Peers, member: &Member, boot: Boot) -> Result<Vote<N
     }
 }
 
+type Vote = openraft::Vote<LeaderId<u64, NodeId>>;
+
 /// The leader's response. It contains the leader's vote if the node has lost its logs.
-type AttachResponse = Result<Option<Vote<NodeId>>, JoinRejection>;
+type AttachResponse = Result<Option<Vote>, JoinRejection>;
 
 fn decode_response(response: &[u8]) -> Option<AttachResponse> {
-    let with_vote =
-        envelope::decode::<Result<Vote<NodeId>, JoinRejection>>(MessageKind::AttachReply, response);
+    let with_vote = envelope::decode::<Result<Vote, JoinRejection>>(MessageKind::AttachReply, response);
     let decode_without_vote =
         || envelope::decode::<Result<(), JoinRejection>>(MessageKind::AttachReply, response);
     match with_vote {

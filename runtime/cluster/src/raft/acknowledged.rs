@@ -93,15 +93,13 @@ pub(crate) async fn query_peers(peers: &Peers, disk: DiskId) -> Option<LogId> {
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
-
     use super::*;
-    use crate::raft::AppliedState;
+    use crate::raft::{AppliedState, log_id};
 
     const NODE: NodeId = NodeId(7);
 
     fn entry(term: u64, index: u64) -> LogId {
-        LogId::new(CommittedLeaderId::new(term, NodeId(1)), index)
+        log_id(term, NodeId(1), index)
     }
 
     fn query(tracker: &AckTracker, disk: DiskId) -> Option<LogId> {

@@ -1,11 +1,10 @@
 //! Shared access to the applied control state.
 
-use openraft::{EmptyNode, StoredMembership};
 use parking_lot::{RwLock, RwLockReadGuard};
-use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
+use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::sync::watch;
 
-use super::config::LogId;
+use super::config::{LogId, StoredMembership};
 use shardloom_control::ControlState;
 use shardloom_control::level::{FormatLevel, LEVEL_MIN};
 
@@ -15,7 +14,7 @@ pub struct AppliedState {
     /// The last applied entry.
     pub last: Option<LogId>,
     /// Voters and learners of the Raft group.
-    pub membership: StoredMembership<NodeId, EmptyNode>,
+    pub membership: StoredMembership,
     /// The control state, once the cluster has been bootstrapped.
     pub control: Option<ControlState>,
 }

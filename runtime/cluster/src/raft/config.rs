@@ -1,6 +1,6 @@
 //! Type definitions and timing for the Raft group.
 
-use openraft::{Config, ConfigError, EmptyNode, SnapshotPolicy};
+use openraft::{Config, ConfigError, EmptyNode, SnapshotPolicy, StepDownPolicy};
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::NodeId;
 
@@ -8,8 +8,8 @@ use shardloom_control::{ControlCommand, ControlReply};
 
 /// Timing of the Raft group.
 ///
-/// openraft 0.9 starts an election after the *maximum* election timeout plus a random one between the minimum
-/// and the maximum. With the defaults, a dead leader is detected after 0.8 to 1.0 s, and a follower that is
+/// openraft starts an election after the *maximum* election timeout plus a random one between the minimum and
+/// the maximum. With the defaults, a dead leader is detected after 0.8 to 1.0 s, and a follower that is
 /// starved for half a second on a busy machine does not start an election.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -52,6 +52,14 @@ impl RaftTiming {
             max_in_snapshot_log_to_keep: LOG_RETAINED_BEHIND_SNAPSHOT,
             max_payload_entries: APPEND_ENTRIES_MAX,
             install_snapshot_timeout: SNAPSHOT_INSTALL_MS,
+            // The leader must survive a member that returns with an older copy of its log.
+            allow_log_reversion: Some(true),
+            // A restarted leader would campaign at once, even with elections disabled, and could depose its
+            // successor. See `voting::elections`.
+            enable_leader_restore: Some(false),
+            // These two need RPCs that release 0.2.0 cannot decode.
+            enable_pre_vote: Some(false),
+            removed_leader_step_down: StepDownPolicy::Never,
             ..Config::default()
         }
         .validate()
@@ -65,15 +73,24 @@ openraft::declare_raft_types!(
         R = ControlReply,
         NodeId = NodeId,
         Node = EmptyNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = Vec<u8>,
-        AsyncRuntime = openraft::TokioRuntime,
 );
 
-/// This node's Raft instance.
-pub type Raft = openraft::Raft<TypeConfig>;
+/// A term and the node that leads or campaigns in it.
+type LeaderId = openraft::impls::leader_id_adv::LeaderId<u64, NodeId>;
+pub type Vote = openraft::Vote<LeaderId>;
 /// The position of an entry in the control log.
-pub type LogId = openraft::LogId<NodeId>;
+pub type LogId = openraft::LogId<LeaderId>;
 /// An entry of the control log.
-pub type Entry = openraft::Entry<TypeConfig>;
-pub type RaftMetrics = openraft::RaftMetrics<NodeId, EmptyNode>;
+pub type Entry = openraft::Entry<LeaderId, openraft::EntryPayload<ControlCommand, Membership>>;
+/// The voters and learners of the Raft group.
+pub type Membership = openraft::Membership<NodeId, EmptyNode>;
+/// A membership and the entry that set it.
+pub type StoredMembership = openraft::StoredMembership<LeaderId, Membership>;
+pub(super) type SnapshotMeta = openraft::SnapshotMeta<LeaderId, Membership>;
+pub(super) type Snapshot = openraft::Snapshot<LeaderId, Membership, Vec<u8>>;
+pub type RaftMetrics = openraft::RaftMetrics<TypeConfig>;
+
+/// Returns the position of the entry at `index` that `leader` wrote in `term`.
+pub(crate) fn log_id(term: u64, leader: NodeId, index: u64) -> LogId {
+    LogId::new(LeaderId { term, node_id: leader }, index)
+}

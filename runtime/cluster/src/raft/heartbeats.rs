@@ -1,8 +1,7 @@
 //! Tracks when this leader last sent a heartbeat that a quorum has since acknowledged (rule 17).
 //!
-//! openraft also measures acknowledgements from the send time, but only publishes the time since the last
-//! quorum acknowledgement. That value is stale between metrics updates, and its clock stops during suspend.
-//! The leader's right to grant leases depends on this time, so it is tracked here on our own clock.
+//! openraft also measures acknowledgements from the send time, but its clock stops during suspend. The
+//! leader's right to grant leases depends on this time, so it is tracked here on our own clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,8 +25,6 @@ struct LedgerState {
     acknowledged: BTreeMap<NodeId, (u64, Time)>,
     /// The term and candidate of this node's last vote.
     vote: Option<(u64, NodeId)>,
-    /// Whether this process cast that vote.
-    voted_since_startup: bool,
     /// Heartbeats sent before this time are ignored, because the clock has stalled since.
     last_stall_end: Time,
     /// The leaders that this node has heard from, including itself.
@@ -40,7 +37,6 @@ impl HeartbeatLedger {
         let state = LedgerState {
             acknowledged: BTreeMap::new(),
             vote: None,
-            voted_since_startup: false,
             last_stall_end: Time(0),
             last_heard: LastHeartbeats::new(now),
         };
@@ -79,19 +75,11 @@ impl HeartbeatLedger {
             state.last_heard.record(Term(led_term), clock());
         }
         state.vote = Some((term, candidate));
-        state.voted_since_startup = true;
     }
 
     /// Restores the vote of the previous process.
     pub fn restore_vote(&self, term: u64, candidate: NodeId) {
         self.lock().vote = Some((term, candidate));
-    }
-
-    /// Returns whether this process won the election for `term`. A restarted leader may resume its term, and
-    /// then does not know which leases it has granted.
-    pub fn was_elected_since_startup(&self, term: Term) -> bool {
-        let state = self.lock();
-        state.voted_since_startup && state.vote == Some((term.0, self.me))
     }
 
     /// Records an incoming append from the leader of `term`. Must be called before the append can be
@@ -191,14 +179,5 @@ mod tests {
         assert_eq!(ledger.last_heard_before(Term(5)), Some(Time(70)));
         ledger.vote(6, C, || Time(100));
         assert_eq!(ledger.last_heard_before(Term(6)), Some(Time(90)));
-    }
-
-    #[test]
-    fn resumed_term_is_not_elected_here() {
-        let ledger = HeartbeatLedger::new(A, Time(5));
-        ledger.restore_vote(4, A);
-        assert!(!ledger.was_elected_since_startup(Term(4)));
-        ledger.vote(5, A, || Time(9));
-        assert!(ledger.was_elected_since_startup(Term(5)) && !ledger.was_elected_since_startup(Term(4)));
     }
 }

@@ -11,23 +11,21 @@
 //! openraft numbers entries from 0 and the write-ahead log numbers them from 1, so indexes are offset by one.
 
 use std::fmt::Debug;
+use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use openraft::storage::{LogFlushed, LogState, RaftLogStorage};
-use openraft::{AnyError, EntryPayload, OptionalSend, RaftLogReader, StorageError, StorageIOError, Vote};
+use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
+use openraft::{EntryPayload, LogIdOptionExt, OptionalSend, RaftLogReader};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shardloom_protocol::envelope::DecodeError;
-use shardloom_sharding::ids::NodeId;
 use shardloom_store::wal::SalvagedWal;
 use shardloom_store::{LogId as WalLog, Record, Wal};
-use tokio::task::JoinSet;
 
-use super::config::{Entry, LogId, TypeConfig};
+use super::config::{Entry, LogId, TypeConfig, Vote};
 use super::heartbeats::HeartbeatLedger;
-use super::snapshots::SnapshotStore;
 use crate::ClusterError;
 use crate::clock;
 use crate::formats::{NewerBuildError, OutdatedSignal, highest};
@@ -46,72 +44,85 @@ fn wal_index(index: u64) -> u64 {
     index.saturating_add(1)
 }
 
-/// openraft's log storage, backed by the write-ahead log.
-#[derive(Debug)]
+/// openraft's log storage, backed by the write-ahead log. Clones share the log.
+#[derive(Clone, Debug)]
 pub struct LogStore {
     wal: Wal,
     outdated: Arc<OutdatedSignal>,
     /// Notified of this node's votes.
     ledger: Option<Arc<HeartbeatLedger>>,
-    /// The snapshots that replace purged entries.
-    snapshots: Option<Arc<SnapshotStore>>,
-    /// Tasks that wait for flushes and notify openraft. Aborted when the store is dropped.
-    flushes: JoinSet<()>,
 }
 
 impl LogStore {
     /// Creates a store on `wal`. Entries from a newer build are reported to `outdated_signal`.
     pub fn new(wal: Wal, outdated_signal: Arc<OutdatedSignal>) -> LogStore {
-        LogStore { wal, outdated: outdated_signal, ledger: None, snapshots: None, flushes: JoinSet::new() }
+        LogStore { wal, outdated: outdated_signal, ledger: None }
     }
 
     /// Converts the error of a read. An entry from a newer build has its own exit code.
-    pub(crate) fn read_failure(&self, error: &StorageError<NodeId>) -> ClusterError {
+    pub(crate) fn read_failure(&self, error: &io::Error) -> ClusterError {
         self.outdated
             .get()
             .map_or_else(|| ClusterError::Raft { reason: error.to_string() }, ClusterError::Newer)
     }
 
-    /// Reports each vote to `ledger`.
+    /// Reports each new vote to `ledger`.
     #[must_use]
     pub fn with_ledger(self, ledger: Arc<HeartbeatLedger>) -> LogStore {
         LogStore { ledger: Some(ledger), ..self }
     }
 
-    /// Makes each purge wait until a durable snapshot covers the entries.
-    #[must_use]
-    pub fn with_snapshots(self, snapshots: Arc<SnapshotStore>) -> LogStore {
-        LogStore { snapshots: Some(snapshots), ..self }
-    }
-
     /// Returns the last purged entry.
-    pub(crate) fn purged(&self) -> LogResult<Option<LogId>> {
+    pub(crate) fn purged(&self) -> io::Result<Option<LogId>> {
         self.register(slots::PURGED)
     }
 
-    fn reader(&self) -> ControlLogReader {
-        ControlLogReader { wal: self.wal.clone(), outdated: self.outdated.clone() }
+    /// Durably deletes the entry at `index` and all later ones.
+    pub(crate) async fn truncate_from(&self, index: u64) -> io::Result<()> {
+        let record = Record::Truncate { log: WalLog::CONTROL, from: wal_index(index) };
+        let ticket = self.wal.submit(vec![record]).await.map_err(storage_error)?;
+        ticket.durable().await.map_err(storage_error)
     }
 
-    fn register<T: DeserializeOwned>(&self, slot: u64) -> LogResult<Option<T>> {
+    fn register<T: DeserializeOwned>(&self, slot: u64) -> io::Result<Option<T>> {
         let value = self.wal.register(slot).map(|bytes| decode(REGISTER_MAGIC, &bytes)).transpose();
-        value.map_err(read_error)
+        value.map_err(storage_error)
     }
 
-    async fn set<T: Serialize>(&self, slot: u64, value: &T) -> LogResult<shardloom_store::WriteTicket> {
+    async fn set<T: Serialize>(&self, slot: u64, value: &T) -> io::Result<shardloom_store::WriteTicket> {
         let record = Record::Set { slot, value: encode_register(value)? };
-        self.wal.submit(vec![record]).await.map_err(write_error)
+        self.wal.submit(vec![record]).await.map_err(storage_error)
+    }
+
+    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> io::Result<Vec<Entry>> {
+        let start = match range.start_bound() {
+            Bound::Included(&start) => start,
+            Bound::Excluded(&before) => before + 1,
+            Bound::Unbounded => 0,
+        };
+        let end = match range.end_bound() {
+            Bound::Included(&last) => last + 1,
+            Bound::Excluded(&end) => end,
+            Bound::Unbounded => u64::MAX,
+        };
+        let wal_entries = self
+            .wal
+            .read(WalLog::CONTROL, wal_index(start)..wal_index(end), bytes_max)
+            .map_err(storage_error)?;
+        let entries = wal_entries.iter().map(|(_, bytes)| decode(ENTRY_MAGIC, bytes));
+        entries.collect::<Result<_, LogDecodeError>>().map_err(|error| {
+            if let LogDecodeError::Newer(newer) = &error {
+                self.outdated.set(newer.clone());
+            }
+            storage_error(error)
+        })
     }
 }
 
-type LogResult<T> = Result<T, StorageError<NodeId>>;
-
-fn write_error(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
-    StorageIOError::write_logs(AnyError::new(&error)).into()
-}
-
-fn read_error(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
-    StorageIOError::read_logs(AnyError::new(&error)).into()
+/// Converts an error for openraft, which keeps only the text. The text therefore includes all causes.
+pub(super) fn storage_error(error: impl std::error::Error) -> io::Error {
+    let causes = std::iter::successors(error.source(), |cause| cause.source());
+    io::Error::other(causes.fold(error.to_string(), |text, cause| format!("{text}: {cause}")))
 }
 
 /// Returns the format level that an entry requires.
@@ -122,12 +133,12 @@ pub(super) fn level_of(entry: &Entry) -> FormatLevel {
     }
 }
 
-fn encode<T: Serialize>(magic: [u8; 4], version: u8, value: &T) -> LogResult<Bytes> {
-    postcard::to_vec(&(magic, version, value)).map(Bytes::from).map_err(write_error)
+fn encode<T: Serialize>(magic: [u8; 4], version: u8, value: &T) -> io::Result<Bytes> {
+    postcard::to_vec(&(magic, version, value)).map(Bytes::from).map_err(storage_error)
 }
 
 /// Encodes an entry for the write-ahead log.
-pub(crate) fn encode_entry(entry: &Entry) -> LogResult<Bytes> {
+pub(crate) fn encode_entry(entry: &Entry) -> io::Result<Bytes> {
     let version_offset = u8::try_from(level_of(entry).0 - 1).unwrap_or(u8::MAX);
     encode(ENTRY_MAGIC, VERSION.saturating_add(version_offset), entry)
 }
@@ -138,7 +149,7 @@ pub(crate) fn salvaged_entry(wal: &SalvagedWal, index: u64) -> Option<Entry> {
 }
 
 /// Encodes a vote or log position for a register.
-pub(crate) fn encode_register<T: Serialize>(value: &T) -> LogResult<Bytes> {
+pub(crate) fn encode_register<T: Serialize>(value: &T) -> io::Result<Bytes> {
     encode(REGISTER_MAGIC, VERSION, value)
 }
 
@@ -174,104 +185,57 @@ fn decode<T: DeserializeOwned>(magic: [u8; 4], bytes: &[u8]) -> Result<T, LogDec
     Ok(postcard::from_bytes(body)?)
 }
 
-/// Reads entries concurrently with openraft's writes.
-#[derive(Clone, Debug)]
-pub struct ControlLogReader {
-    wal: Wal,
-    outdated: Arc<OutdatedSignal>,
-}
-
-impl ControlLogReader {
-    fn entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> LogResult<Vec<Entry>> {
-        let start = match range.start_bound() {
-            Bound::Included(&start) => start,
-            Bound::Excluded(&before) => before + 1,
-            Bound::Unbounded => 0,
-        };
-        let end = match range.end_bound() {
-            Bound::Included(&last) => last + 1,
-            Bound::Excluded(&end) => end,
-            Bound::Unbounded => u64::MAX,
-        };
-        let wal_entries = self
-            .wal
-            .read(WalLog::CONTROL, wal_index(start)..wal_index(end), bytes_max)
-            .map_err(read_error)?;
-        let entries = wal_entries.iter().map(|(_, bytes)| decode(ENTRY_MAGIC, bytes));
-        entries.collect::<Result<_, LogDecodeError>>().map_err(|error| {
-            if let LogDecodeError::Newer(newer) = &error {
-                self.outdated.set(newer.clone());
-            }
-            read_error(error)
-        })
-    }
-}
-
-impl RaftLogReader<TypeConfig> for ControlLogReader {
-    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
-        &mut self,
-        range: RB,
-    ) -> LogResult<Vec<Entry>> {
-        self.entries(range, usize::MAX)
-    }
-
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> LogResult<Vec<Entry>> {
-        self.entries(start..end, READ_BYTES_MAX)
-    }
-}
-
 impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: RB,
-    ) -> LogResult<Vec<Entry>> {
-        self.reader().entries(range, usize::MAX)
+    ) -> io::Result<Vec<Entry>> {
+        self.entries(range, usize::MAX)
+    }
+
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
+        self.entries(start..end, READ_BYTES_MAX)
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        self.register(slots::VOTE)
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = ControlLogReader;
+    type LogReader = LogStore;
 
-    async fn get_log_state(&mut self) -> LogResult<LogState<TypeConfig>> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let last_purged_log_id = self.purged()?;
         let last = match (self.wal.first_index(WalLog::CONTROL), self.wal.last_index(WalLog::CONTROL)) {
-            (Some(_), Some(last)) => self.reader().entries(last - 1..last, usize::MAX)?.pop(),
+            (Some(_), Some(last)) => self.entries(last - 1..last, usize::MAX)?.pop(),
             _ => None,
         };
         let last_log_id = last.map(|entry| entry.log_id).or(last_purged_log_id);
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
-    async fn get_log_reader(&mut self) -> ControlLogReader {
-        self.reader()
+    async fn get_log_reader(&mut self) -> LogStore {
+        self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<NodeId>) -> LogResult<()> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         if let Some(ledger) = &self.ledger {
             ledger.vote(vote.leader_id().term, vote.leader_id().node_id, clock::now);
         }
-        self.set(slots::VOTE, vote).await?.durable().await.map_err(write_error)
+        self.set(slots::VOTE, vote).await?.durable().await.map_err(storage_error)
     }
 
-    async fn read_vote(&mut self) -> LogResult<Option<Vote<NodeId>>> {
-        let vote: Option<Vote<NodeId>> = self.register(slots::VOTE)?;
-        // A restarted leader resumes leading if no other node was elected in the meantime.
-        if let (Some(vote), Some(ledger)) = (&vote, &self.ledger) {
-            ledger.restore_vote(vote.leader_id().term, vote.leader_id().node_id);
-        }
-        Ok(vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> LogResult<()> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         // This only saves work after a restart, so it need not be durable.
         self.set(slots::COMMITTED, &committed).await.map(|_| ())
     }
 
-    async fn read_committed(&mut self) -> LogResult<Option<LogId>> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.register::<Option<LogId>>(slots::COMMITTED)?.flatten())
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> LogResult<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
@@ -283,72 +247,58 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             records.push(Record::Append { log: WalLog::CONTROL, index, payload });
         }
         // Entries are small and essential: a full disk must not prevent its shards from moving.
-        let ticket = self.wal.submit_on_reserve(records).await.map_err(write_error)?;
-        while self.flushes.try_join_next().is_some() {}
-        self.flushes.spawn(async move {
-            let flush_result = ticket.durable().await;
-            callback.log_io_completed(flush_result.map_err(std::io::Error::other));
-        });
+        let ticket = self.wal.submit_on_reserve(records).await.map_err(storage_error)?;
+        // openraft sends entries to the followers as soon as this returns, so wait for the disk. Otherwise a
+        // leader with a stalled disk would keep sending heartbeats. And a leader that crashed and was rolled
+        // back to release 0.2.0, which resumes its term, could reuse the ids of entries that followers have.
+        ticket.durable().await.map_err(storage_error)?;
+        callback.io_completed(Ok(()));
         Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> LogResult<()> {
-        let record = Record::Truncate { log: WalLog::CONTROL, from: wal_index(log_id.index) };
-        let ticket = self.wal.submit(vec![record]).await.map_err(write_error)?;
-        ticket.durable().await.map_err(write_error)
+    async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
+        self.truncate_from(last_log_id.next_index()).await
     }
 
-    async fn purge(&mut self, log_id: LogId) -> LogResult<()> {
-        if let Some(snapshots) = &self.snapshots {
-            snapshots.wait_for(log_id.index).await.map_err(write_error)?;
-        }
+    async fn purge(&mut self, log_id: LogId) -> io::Result<()> {
         let records = vec![
             Record::Set { slot: slots::PURGED, value: encode_register(&log_id)? },
             Record::Purge { log: WalLog::CONTROL, upto: wal_index(log_id.index) },
         ];
-        self.wal.submit(records).await.map(|_| ()).map_err(write_error)
+        self.wal.submit(records).await.map(|_| ()).map_err(storage_error)
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use openraft::CommittedLeaderId;
+    use openraft::storage::RaftLogStorageExt;
 
     use shardloom_control::operations::RaiseLevel;
-    use shardloom_store::{Db, DiskSpace, SpaceWatermarks, WalOptions};
+    use shardloom_sharding::ids::NodeId;
+    use shardloom_store::WalOptions;
 
     use super::*;
+    use crate::raft::log_id;
     use shardloom_control::ControlCommand;
     use shardloom_control::level::LEVEL;
 
     fn entry(level: FormatLevel) -> Entry {
         let raise = ControlCommand::RaiseLevel(RaiseLevel { level, proven: vec![NodeId(1)] });
-        Entry {
-            log_id: LogId::new(CommittedLeaderId::new(1, NodeId(1)), 7),
-            payload: EntryPayload::Normal(raise),
-        }
+        Entry { log_id: log_id(1, NodeId(1), 7), payload: EntryPayload::Normal(raise) }
     }
 
     #[tokio::test]
-    async fn purge_waits_for_durable_snapshot() {
+    async fn truncation_keeps_the_given_entry() {
         let dir = tempfile::tempdir().unwrap();
-        let (wal, _) = Wal::open(&dir.path().join("wal"), WalOptions::default()).unwrap();
-        let db = Db::open(&dir.path().join("raft.db"), "raft").unwrap();
-        let space = DiskSpace::open(dir.path(), SpaceWatermarks::default()).unwrap();
-        let snapshots = Arc::new(SnapshotStore::new(db, space).unwrap());
-        let mut log = LogStore::new(wal.clone(), Arc::default()).with_snapshots(snapshots.clone());
-        let purge_id = entry(FormatLevel(1)).log_id;
-        {
-            let mut purge_future = std::pin::pin!(log.purge(purge_id));
-            // openraft purges like this while it is still writing a received snapshot.
-            assert!(futures::poll!(&mut purge_future).is_pending());
-            assert_eq!(wal.register(slots::PURGED), None);
-            snapshots.mark_covered(purge_id.index);
-            purge_future.await.unwrap();
+        let (wal, _) = Wal::open(dir.path(), WalOptions::default()).unwrap();
+        let mut log = LogStore::new(wal.clone(), Arc::default());
+        let id = |index| log_id(1, NodeId(1), index);
+        let entries = [0, 1, 2].map(|index| Entry { log_id: id(index), payload: EntryPayload::Blank });
+        log.blocking_append(entries).await.unwrap();
+        for last in [Some(id(1)), Some(id(0)), None] {
+            log.truncate_after(last).await.unwrap();
+            assert_eq!(log.get_log_state().await.unwrap().last_log_id, last);
         }
-        assert_eq!(log.get_log_state().await.unwrap().last_purged_log_id, Some(purge_id));
-        snapshots.mark_failed();
-        assert!(log.purge(purge_id).await.is_err(), "none will be there");
         wal.close().unwrap();
     }
 

@@ -15,15 +15,12 @@ use std::path::Path;
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use openraft::{EmptyNode, StoredMembership};
 use shardloom_protocol::envelope::{DecodeError, EncodeError};
-use shardloom_sharding::ids::NodeId;
 use shardloom_store::{DataDir, Db, DbError, DiskSpace, Table};
-use tokio::sync::watch;
 
 use super::additions;
 use super::applied::AppliedState;
-use super::config::LogId;
+use super::config::{LogId, StoredMembership};
 use crate::ClusterError;
 use crate::formats::{NewerBuildError, encoded_bytes, highest};
 use shardloom_control::ControlState;
@@ -48,9 +45,6 @@ const SPACE_POLL: Duration = Duration::from_millis(500);
 pub enum SnapshotError {
     #[error("cannot store the control state snapshot")]
     Store(#[from] DbError),
-    /// The snapshot that a log purge was waiting for was not written.
-    #[error("the control state snapshot was not written")]
-    NotWritten,
     /// The snapshot is too short, or has a wrong magic number or checksum.
     #[error("the control state snapshot is damaged")]
     Damaged,
@@ -75,8 +69,6 @@ pub struct SnapshotStore {
     db: Db,
     table: Table,
     space: DiskSpace,
-    /// The last index covered by a durable snapshot, or `None` after a snapshot write has failed.
-    covered: watch::Sender<Option<u64>>,
     /// The last index of the snapshot that this process saved last. Held during a save.
     saved: Mutex<u64>,
 }
@@ -116,37 +108,7 @@ impl SnapshotStore {
     /// Creates a store on the `snapshots` table of `db`.
     pub fn new(db: Db, space: DiskSpace) -> Result<SnapshotStore, SnapshotError> {
         let table = db.table("snapshots")?;
-        Ok(SnapshotStore { db, table, space, covered: watch::Sender::new(Some(0)), saved: Mutex::new(0) })
-    }
-
-    /// Records that a durable snapshot covers the log up to `index`.
-    pub fn mark_covered(&self, index: u64) {
-        self.covered.send_modify(|covered| *covered = covered.map(|previous| previous.max(index)));
-    }
-
-    /// Records that a snapshot write failed, which is about to stop Raft.
-    pub fn mark_failed(&self) {
-        self.covered.send_replace(None);
-    }
-
-    /// Waits until a durable snapshot covers `index`, and fails if none ever will. openraft purges the log
-    /// for a received snapshot before that snapshot is written, and a node that crashed in between could
-    /// never restart.
-    ///
-    /// # Cancel safety
-    ///
-    /// Cancel safe.
-    pub async fn wait_for(&self, index: u64) -> Result<(), SnapshotError> {
-        let mut covered_index = self.covered.subscribe();
-        let wait_result = covered_index
-            .wait_for(|covered_index| covered_index.is_none_or(|covered_index| covered_index >= index))
-            .await;
-        // The sender lives as long as `self`.
-        if wait_result.is_ok_and(|wait_result| wait_result.is_some()) {
-            Ok(())
-        } else {
-            Err(SnapshotError::NotWritten)
-        }
+        Ok(SnapshotStore { db, table, space, saved: Mutex::new(0) })
     }
 
     /// Waits until there is disk space for a snapshot of this size. Raft treats any error as fatal, and the
@@ -239,7 +201,7 @@ impl SnapshotStore {
         if header[5..] != crc32fast::hash(body).to_le_bytes() {
             return Err(SnapshotError::Damaged);
         }
-        type SnapshotBody = (Option<LogId>, StoredMembership<NodeId, EmptyNode>, Option<ControlState>);
+        type SnapshotBody = (Option<LogId>, StoredMembership, Option<ControlState>);
         let ((last, membership, mut control), rest): (SnapshotBody, _) = postcard::take_from_bytes(body)?;
         if let Some(control) = &mut control {
             additions::decode_into(control, level, rest)?;

@@ -7,19 +7,17 @@
 //! and the earlier log is purged. Nodes that return later find a newer term and log, install the snapshot,
 //! and vote again once they have caught up.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
+use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
-use openraft::{
-    CommittedLeaderId, EmptyNode, Membership, RaftLogReader, StorageError, StoredMembership, Vote,
-};
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::{DataDir, DataDirError, Db, DiskSpace, SpaceWatermarks, Wal, WalOptions};
 
 use super::applied::AppliedState;
-use super::config::LogId;
+use super::config::{Membership, StoredMembership, Vote, log_id};
 use super::log_store::LogStore;
 use super::snapshots::SnapshotStore;
 use super::state_machine::StateMachine;
@@ -54,7 +52,7 @@ pub struct RaftSummary {
     pub members: Vec<NodeId>,
 }
 
-fn storage_error(error: StorageError<NodeId>) -> ClusterError {
+fn storage_error(error: std::io::Error) -> ClusterError {
     ClusterError::Raft { reason: error.to_string() }
 }
 
@@ -117,11 +115,10 @@ impl StoppedNode {
             self.state.last.map_or((0, 0), |last| (last.leader_id.term, last.index));
         let node = self.identity.node();
         let term = self.vote.max(last_term) + TERM_GAP;
-        let log_id = LogId::new(CommittedLeaderId::new(term, node), last_index + INDEX_GAP);
+        let log_id = log_id(term, node, last_index + INDEX_GAP);
         let sole_voter = BTreeSet::from([node]);
-        let nodes: BTreeMap<NodeId, EmptyNode> = BTreeMap::from([(node, EmptyNode::default())]);
         self.state.last = Some(log_id);
-        self.state.membership = StoredMembership::new(Some(log_id), Membership::new(vec![sole_voter], nodes));
+        self.state.membership = StoredMembership::new(Some(log_id), Membership::from(sole_voter));
         // Save the snapshot first, or the purge would lose the state. A crash after this leaves a snapshot
         // beyond the log, and the log with the gap is then discarded.
         self.snapshots.save(&SnapshotStore::encode(&self.state)?)?;

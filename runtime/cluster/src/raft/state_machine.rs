@@ -3,22 +3,25 @@
 //! The state is held in memory, and is made durable by the log and the newest snapshot. After a restart,
 //! openraft applies the log from the snapshot up to the last index known to be committed.
 
+use std::io;
 use std::sync::Arc;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    EmptyNode, EntryPayload, Membership, OptionalSend, RaftSnapshotBuilder, Snapshot, SnapshotMeta,
-    StorageError, StorageIOError, StoredMembership,
-};
+use futures::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::{EntryPayload, OptionalSend, RaftSnapshotBuilder};
 use shardloom_sharding::ids::{NodeId, ShardId, Term};
 use tokio::sync::mpsc;
 
 use super::applied::{AppliedEvent, AppliedState, SharedAppliedState};
-use super::config::{Entry, LogId, TypeConfig};
+use super::config::{Entry, LogId, Membership, Snapshot, SnapshotMeta, StoredMembership, TypeConfig};
+use super::log_store::storage_error;
 use super::snapshots::{SnapshotError, SnapshotStore};
 use crate::blocking::blocking;
 use crate::formats::{FormatMark, OutdatedSignal};
 use shardloom_control::{ControlOutcome, ControlReply, ControlState, Event};
+
+/// This node's Raft instance.
+pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 
 /// openraft's state machine, backed by [`SharedAppliedState`].
 #[derive(Debug)]
@@ -45,7 +48,6 @@ impl StateMachine {
     ) -> Result<StateMachine, crate::ClusterError> {
         let state = snapshots.load()?.unwrap_or_default();
         mark.record(state.level())?;
-        snapshots.mark_covered(state.last.map_or(0, |id| id.index));
         Ok(StateMachine {
             applied: Arc::new(SharedAppliedState::new(state)),
             snapshots,
@@ -103,75 +105,63 @@ impl StateMachine {
 }
 
 /// Returns the new voters once a change is complete. A change first passes through joint consensus.
-fn changed_voters(
-    before: &Membership<NodeId, EmptyNode>,
-    now: &Membership<NodeId, EmptyNode>,
-) -> Option<Vec<NodeId>> {
+fn changed_voters(before: &Membership, now: &Membership) -> Option<Vec<NodeId>> {
     let complete = now.get_joint_config().len() == 1;
     let is_different = before.get_joint_config() != now.get_joint_config();
     (complete && is_different).then(|| now.voter_ids().collect())
 }
 
-type StateMachineResult<T> = Result<T, StorageError<NodeId>>;
-
-fn write_error(error: impl std::error::Error + 'static) -> StorageError<NodeId> {
-    StorageIOError::write_snapshot(None, openraft::AnyError::new(&error)).into()
-}
-
 impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(
-        &mut self,
-    ) -> StateMachineResult<(Option<LogId>, StoredMembership<NodeId, EmptyNode>)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, StoredMembership)> {
         let state = self.applied.read();
         Ok((state.last, state.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> StateMachineResult<Vec<ControlReply>>
+    async fn apply<S>(&mut self, entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
+        let entries: Vec<EntryResponder<TypeConfig>> = entries.try_collect().await?;
         let mut changed_shards = Vec::new();
         let (replies, index, newest_proposal, level) = self.applied.write(|state| {
-            let replies: Vec<ControlReply> = entries
+            let replies: Vec<_> = entries
                 .into_iter()
-                .map(|entry| Self::apply_entry(state, entry, &mut changed_shards))
+                .map(|(entry, responder)| (responder, Self::apply_entry(state, entry, &mut changed_shards)))
                 .collect();
             (replies, state.last.map_or(0, |id| id.index), state.newest_proposal(), state.level())
         });
         // Record the level before publishing it, so that nothing at that level is written to this disk first.
-        self.mark.record(level).map_err(write_error)?;
+        self.mark.record(level).map_err(storage_error)?;
         changed_shards.sort_unstable();
         changed_shards.dedup();
         self.notify_shell(AppliedEvent { index, newest_proposal, changed: changed_shards, replaced: false })
             .await;
         self.applied.publish_index(index);
-        Ok(replies)
+        // Respond last, because the shell expects an entry's event before the result of its write.
+        for (responder, reply) in replies {
+            if let Some(responder) = responder {
+                responder.send(reply);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         SnapshotBuilder { state: Arc::new(self.applied.read().clone()), snapshots: self.snapshots.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> StateMachineResult<Box<Vec<u8>>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta<NodeId, EmptyNode>,
-        snapshot: Box<Vec<u8>>,
-    ) -> StateMachineResult<()> {
-        let (decode_result, snapshot) = blocking(move || (SnapshotStore::decode(&snapshot), *snapshot)).await;
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Vec<u8>) -> io::Result<()> {
+        let (decode_result, snapshot) = blocking(move || (SnapshotStore::decode(&snapshot), snapshot)).await;
         let mut state = decode_result.map_err(|error| {
             if let SnapshotError::Newer(newer) = &error {
                 self.outdated.set(newer.clone());
             }
-            write_error(error)
+            storage_error(error)
         })?;
-        self.mark.record(state.level()).map_err(write_error)?;
+        self.mark.record(state.level()).map_err(storage_error)?;
         state.membership = meta.last_membership.clone();
         let index = state.last.map_or(0, |id| id.index);
         persist_snapshot(&self.snapshots, snapshot, index).await?;
@@ -181,12 +171,12 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> StateMachineResult<Option<Snapshot<TypeConfig>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         let snapshots = self.snapshots.clone();
         blocking(move || {
-            let Some(bytes) = snapshots.read().map_err(write_error)? else { return Ok(None) };
-            let state = SnapshotStore::decode(&bytes).map_err(write_error)?;
-            Ok(Some(Snapshot { meta: meta_of(&state), snapshot: Box::new(bytes) }))
+            let Some(bytes) = snapshots.read().map_err(storage_error)? else { return Ok(None) };
+            let state = SnapshotStore::decode(&bytes).map_err(storage_error)?;
+            Ok(Some(Snapshot { meta: meta_of(&state), snapshot: bytes }))
         })
         .await
     }
@@ -200,40 +190,25 @@ pub struct SnapshotBuilder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> StateMachineResult<Snapshot<TypeConfig>> {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         let state = self.state.clone();
-        let bytes = blocking(move || SnapshotStore::encode(&state)).await.map_err(write_error)?;
+        let bytes = blocking(move || SnapshotStore::encode(&state)).await.map_err(storage_error)?;
         let bytes =
             persist_snapshot(&self.snapshots, bytes, self.state.last.map_or(0, |id| id.index)).await?;
-        Ok(Snapshot { meta: meta_of(&self.state), snapshot: Box::new(bytes) })
+        Ok(Snapshot { meta: meta_of(&self.state), snapshot: bytes })
     }
 }
 
 /// Writes a snapshot that covers the log up to `index`, and returns its bytes. A large one takes seconds, so
 /// it must not block the threads that send heartbeats.
-async fn persist_snapshot(
-    snapshots: &Arc<SnapshotStore>,
-    bytes: Vec<u8>,
-    index: u64,
-) -> StateMachineResult<Vec<u8>> {
+async fn persist_snapshot(snapshots: &Arc<SnapshotStore>, bytes: Vec<u8>, index: u64) -> io::Result<Vec<u8>> {
+    snapshots.wait_for_space(bytes.len()).await.map_err(storage_error)?;
     let store = snapshots.clone();
-    let save_result = match snapshots.wait_for_space(bytes.len()).await {
-        Ok(()) => blocking(move || store.save_if_newer(&bytes, index).map(|()| bytes)).await,
-        Err(error) => Err(error),
-    };
-    match &save_result {
-        Ok(_) => snapshots.mark_covered(index),
-        Err(_) => snapshots.mark_failed(),
-    }
-    save_result.map_err(write_error)
+    blocking(move || store.save_if_newer(&bytes, index).map(|()| bytes)).await.map_err(storage_error)
 }
 
-fn meta_of(state: &AppliedState) -> SnapshotMeta<NodeId, EmptyNode> {
-    let log_position =
-        state.last.map_or_else(|| "empty".into(), |id| format!("{}-{}", id.leader_id.term, id.index));
-    SnapshotMeta {
-        last_log_id: state.last,
-        last_membership: state.membership.clone(),
-        snapshot_id: log_position,
-    }
+fn meta_of(state: &AppliedState) -> SnapshotMeta {
+    SnapshotMeta { last_log_id: state.last, last_membership: state.membership.clone() }
 }

@@ -20,7 +20,9 @@ mod status_updates;
 use std::collections::{BTreeSet, VecDeque};
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::time::Duration;
 
+use openraft::rt::WatchReceiver;
 use shardloom_protocol::peer::HealingReport;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::map_codec::encode_changes;
@@ -254,7 +256,7 @@ impl Shell {
     }
 
     async fn on_raft(&mut self) -> Result<(), ClusterError> {
-        let metrics = self.parts.raft.metrics().borrow().clone();
+        let metrics = self.parts.raft.metrics().borrow_watched().clone();
         metrics.running_state.as_ref().map_err(|fatal| ClusterError::Raft { reason: fatal.to_string() })?;
         let changes = self.parts.driver.raft_changed(&metrics, &self.parts.applied, clock::now());
         self.parts.status.update_leader(changes.leader, metrics.current_term, clock::now());
@@ -460,6 +462,8 @@ impl Shell {
             pause.wait_until_resumed().await;
             if let Err(error) = raft.client_write(command).await {
                 tracing::info!(%error, "leader cannot commit a Raft entry");
+                // A leader without a recent quorum rejects entries at once, and the core retries at once.
+                tokio::time::sleep(Duration::from_millis(raft.config().heartbeat_interval)).await;
             }
             write_id
         });

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::pin::pin;
 use std::sync::Arc;
 
-use openraft::Vote;
+use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::Wal;
@@ -22,7 +22,7 @@ use crate::nodes::peers::Peers;
 use crate::raft::voting_right::VotingRight;
 use crate::raft::{
     AckTracker, AppliedEvent, HeartbeatLedger, LogId, LogStore, Raft, RaftClientFactory, RaftServer,
-    SharedAppliedState, SnapshotStore, StateMachine, WritePause,
+    SharedAppliedState, SnapshotStore, StateMachine, Vote, WritePause,
 };
 
 /// Maximum number of applied batches queued for the shell. A slow shell slows down the state machine.
@@ -94,10 +94,13 @@ pub(super) async fn start_raft_group(
     let ack_tracker = Arc::new(AckTracker::new(applied.clone()));
     let network = RaftClientFactory::new(peers.clone(), ledger.clone(), ack_tracker.clone());
     let mut config = options.raft.config().map_err(|error| raft_error(&error))?;
-    config.enable_elect = voting_right.is_held();
-    let mut log = LogStore::new(wal.clone(), outdated_signal.clone())
-        .with_ledger(ledger.clone())
-        .with_snapshots(snapshots.clone());
+    let mut log = LogStore::new(wal.clone(), outdated_signal.clone()).with_ledger(ledger.clone());
+    let vote = log.read_vote().await.map_err(|error| log.read_failure(&error))?;
+    if let Some(vote) = vote {
+        ledger.restore_vote(vote.leader_id.term, vote.leader_id.node_id);
+    }
+    let was_leader = vote.is_some_and(|vote| vote.committed && vote.leader_id.node_id == node);
+    config.enable_elect = voting_right.is_held() && !was_leader;
     let initial_log_state = log.get_log_state().await.map_err(|error| log.read_failure(&error))?;
     let startup_log_index = initial_log_state.last_log_id.map_or(0, |last| last.index);
     let mut raft_future = pin!(Raft::new(node, Arc::new(config), network, log, machine));
@@ -111,6 +114,11 @@ pub(super) async fn start_raft_group(
     };
     let raft =
         raft.map_err(|error| outdated_signal.get().map_or_else(|| raft_error(&error), ClusterError::Newer))?;
+    // A sole voter has no successor to wait for, and may need an election to get its control state.
+    let voter_count = raft.with_raft_state(|state| state.membership_state.effective().voter_ids().count());
+    if voter_count.await.map_err(|error| raft_error(&error))? == 1 && voting_right.is_held() {
+        raft.runtime_config().elect(true);
+    }
     let boots = Arc::new(BootTracker::new(options.timing.lease));
     let builds = Arc::new(BuildFetcher::new(peers.clone(), applied.clone()));
     let pause = WritePause::default();
@@ -139,10 +147,9 @@ pub(super) async fn log_end(wal: &Wal) -> Result<Option<LogId>, ClusterError> {
 
 /// Makes a readmitted node, which has lost its vote record, follow the leader that readmitted it. The vote is
 /// durable when this returns.
-pub(super) async fn adopt_vote(wal: &Wal, vote: Vote<NodeId>) -> Result<(), ClusterError> {
+pub(super) async fn adopt_vote(wal: &Wal, vote: Vote) -> Result<(), ClusterError> {
     let mut log = LogStore::new(wal.clone(), Arc::default());
-    let storage_error =
-        |error: openraft::StorageError<NodeId>| ClusterError::Raft { reason: error.to_string() };
+    let storage_error = |error: std::io::Error| ClusterError::Raft { reason: error.to_string() };
     let stored_vote = log.read_vote().await.map_err(storage_error)?;
     if stored_vote.is_none_or(|stored_vote| stored_vote < vote) {
         log.save_vote(&vote).await.map_err(storage_error)?;
@@ -194,14 +201,15 @@ pub(super) async fn wait_for_state(
 
 #[cfg(test)]
 mod tests {
+    use openraft::EntryPayload;
     use openraft::storage::RaftLogStorageExt;
-    use openraft::{CommittedLeaderId, Entry, EntryPayload};
     use shardloom_control::ControlCommand;
     use shardloom_control::level::{FormatLevel, LEVEL};
     use shardloom_control::operations::RaiseLevel;
     use shardloom_store::WalOptions;
 
     use super::*;
+    use crate::raft::{Entry, log_id};
 
     #[tokio::test]
     async fn last_entry_from_newer_build_is_reported_as_such() {
@@ -209,7 +217,7 @@ mod tests {
         let (wal, _) = Wal::open(dir.path(), WalOptions::default()).unwrap();
         let raise = RaiseLevel { level: FormatLevel(LEVEL.0 + 1), proven: vec![NodeId(1)] };
         let entry = Entry {
-            log_id: LogId::new(CommittedLeaderId::new(1, NodeId(1)), 0),
+            log_id: log_id(1, NodeId(1), 0),
             payload: EntryPayload::Normal(ControlCommand::RaiseLevel(raise)),
         };
         LogStore::new(wal.clone(), Arc::default()).blocking_append([entry]).await.unwrap();

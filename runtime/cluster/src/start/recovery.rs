@@ -8,8 +8,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use openraft::RaftLogReader;
 use openraft::storage::RaftLogStorage;
-use openraft::{RaftLogReader, StorageError, Vote};
 use shardloom_protocol::envelope::{self, MessageKind};
 use shardloom_sharding::ids::NodeId;
 use shardloom_store::Wal;
@@ -20,7 +20,8 @@ use crate::blocking::blocking;
 use crate::control_log::limits::STATE_BYTES_CEILING;
 use crate::nodes::identity::IdentityStore;
 use crate::nodes::peers::Peers;
-use crate::raft::{LogId, LogStore, RaftRpc, SnapshotStore, transfer_time};
+use crate::raft::wire::RaftRpc;
+use crate::raft::{LogId, LogStore, SnapshotStore, Vote, transfer_time};
 
 /// How long the node keeps trying before it exits. This is long enough for the others to restart with it.
 const RETRY_WINDOW: Duration = Duration::from_secs(120);
@@ -55,7 +56,7 @@ pub(super) async fn ensure_snapshot(
     let local = log.try_get_log_entries(last.index..=last.index).await;
     let local = local.map_err(|error| log.read_failure(&error))?.pop().map(|entry| entry.log_id);
     if let Some(uncommitted) = local.filter(|local| *local != last) {
-        log.truncate(uncommitted).await.map_err(storage_error)?;
+        log.truncate_from(uncommitted.index).await.map_err(storage_error)?;
     }
     let store = snapshots.clone();
     blocking(move || store.reserve_space(bytes.len()).and_then(|()| store.save(&bytes))).await?;
@@ -66,7 +67,7 @@ pub(super) async fn ensure_snapshot(
     Ok(())
 }
 
-fn storage_error(error: StorageError<NodeId>) -> ClusterError {
+fn storage_error(error: std::io::Error) -> ClusterError {
     ClusterError::Raft { reason: error.to_string() }
 }
 

@@ -1,10 +1,12 @@
 //! Maintains the Raft membership while this node is the leader. One, three or five members vote, and all
 //! others follow the log as learners. [`voters`](crate::voting::voters) decides which changes to make.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::{ChangeMembers, EmptyNode};
+use shardloom_sharding::ids::NodeId;
 
 use crate::clock;
 use crate::control_log::writer::with_timestamp;
@@ -55,7 +57,7 @@ impl VoterReconciler {
             let Some(group) = self.observer.observe() else { continue };
             let reconcile = async {
                 if !self.observer.has_recent_shutdown(SHUTDOWN_GATHER_WINDOW) {
-                    self.execute(group.next_step()).await;
+                    self.execute(group.next_step(), &group.voters).await;
                 }
                 self.drop_expired_tokens().await;
             };
@@ -65,7 +67,7 @@ impl VoterReconciler {
         }
     }
 
-    async fn execute(&self, step: MembershipStep) {
+    async fn execute(&self, step: MembershipStep, current_voters: &[BTreeSet<NodeId>]) {
         let result = match step {
             MembershipStep::Idle => return,
             MembershipStep::AddLearner(node) => {
@@ -73,6 +75,11 @@ impl VoterReconciler {
                 self.raft.add_learner(node, EmptyNode::default(), false).await.map(drop)
             }
             MembershipStep::SetVoters(voters) => {
+                // Complete an interrupted change first. openraft would add a third set of voters to it.
+                let voters = match current_voters {
+                    [_, .., pending] if !current_voters.contains(&voters) => pending.clone(),
+                    _ => voters,
+                };
                 tracing::info!(?voters, "changing the voters");
                 self.raft.change_membership(voters, true).await.map(drop)
             }

@@ -2,6 +2,7 @@
 //! it exits, and reports which members it can reach.
 
 pub mod candidacy;
+pub(crate) mod elections;
 pub mod group;
 pub mod observer;
 pub(crate) mod reachability;

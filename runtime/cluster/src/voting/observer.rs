@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use openraft::ServerState;
+use openraft::rt::WatchReceiver;
 use parking_lot::Mutex;
 use shardloom_sharding::ids::{Boot, NodeId};
 use shardloom_sharding::protocol::timing::Time;
@@ -114,7 +115,7 @@ impl GroupObserver {
     /// Returns the current view of the group, or `None` unless this node is the leader. Call it periodically,
     /// because durations are measured across calls.
     pub fn observe(&self) -> Option<GroupView> {
-        let metrics = self.raft.metrics().borrow().clone();
+        let metrics = self.raft.metrics().borrow_watched().clone();
         if metrics.state != ServerState::Leader {
             self.liveness.lock().nodes.clear();
             return None;

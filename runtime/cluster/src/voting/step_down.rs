@@ -1,5 +1,6 @@
-//! Transfers leadership, and gives up the vote of a node that shuts down. openraft 0.9 has no leadership
-//! transfer, so the leader stops sending heartbeats and the chosen successor starts an election.
+//! Transfers leadership, and gives up the vote of a node that shuts down. Release 0.2.0 cannot decode
+//! openraft's transfer request, so the leader stops sending heartbeats and the chosen successor starts an
+//! election.
 //!
 //! Followers grant no vote for one election timeout after the last heartbeat, so a leader that kept sending
 //! could not be replaced. Leases last longer than that, so shards are still served in the meantime. A leader
@@ -11,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use openraft::ServerState;
+use openraft::rt::WatchReceiver;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::envelope::{self, EnvelopeError, MessageKind};
 use shardloom_sharding::ids::NodeId;
@@ -280,7 +282,7 @@ impl LeadershipTransfer {
             if let Some(leader) = self.elected_after(term) {
                 return Ok(leader);
             }
-            if self.raft.trigger().elect().await.is_err() {
+            if self.raft.trigger().elect(false).await.is_err() {
                 break;
             }
             next = Instant::now() + pause;
@@ -346,6 +348,6 @@ impl LeadershipTransfer {
     }
 
     fn metrics(&self) -> RaftMetrics {
-        self.raft.metrics().borrow().clone()
+        self.raft.metrics().borrow_watched().clone()
     }
 }

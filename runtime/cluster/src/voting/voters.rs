@@ -1,7 +1,7 @@
 //! Voter selection: computes the next membership change from the leader's view of each node. Pure: it uses no
 //! clock and no tasks.
 //!
-//! openraft changes voters in two entries, and each needs a majority of the old voters *and* of the new ones.
+//! Changing the voters usually takes two entries, and needs a majority of the old voters *and* the new ones.
 //! A change that cannot be committed cannot be reverted either, and blocks a healthy leader until the new
 //! voters respond. So a node gets a vote only after it has been responding for a while, and a change is
 //! written only if its majorities are responding now.

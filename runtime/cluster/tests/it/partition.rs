@@ -9,7 +9,7 @@ use shardloom_control::{Author, ControlCommand};
 use shardloom_sharding::ids::{Boot, ShardId};
 
 use crate::many::SharedRuntimeCluster;
-use crate::test_cluster::settled_voters;
+use crate::test_cluster::{settled_voters, until_some};
 
 const SHARDS: u32 = 64;
 
@@ -180,9 +180,11 @@ async fn partitioned_leader_reports_no_false_removal() {
         })
         .await;
     cluster.add_node().await;
-    cluster.cut_between(&[3], &other_nodes);
     let newcomer = cluster.handle(3);
-    let member = newcomer.applied().read().control.as_ref().unwrap().members[&newcomer.me()].clone();
+    // A node starts with the first entries of the log, which precede its own admission.
+    let find_member = || newcomer.applied().read().control.as_ref()?.members.get(&newcomer.me()).cloned();
+    let member = until_some("the new node to apply its admission", find_member).await;
+    cluster.cut_between(&[3], &other_nodes);
     assert_eq!(
         cluster.leader(old_leader),
         Some(old_leader),

@@ -40,7 +40,7 @@ async fn truncate_control_log(data: &Path, voters: usize, is_readmitted: bool) {
     let membership_index = entries.iter().position(|entry| voter_count(entry) == Some(voters)).unwrap();
     let cut_index =
         membership_index + 1 + entries[membership_index + 1..].iter().position(is_membership).unwrap();
-    log.truncate(entries[cut_index].log_id).await.unwrap();
+    log.truncate_after(Some(entries[cut_index - 1].log_id)).await.unwrap();
     log.save_committed(Some(entries[cut_index - 1].log_id)).await.unwrap();
     wal.close().unwrap();
     if is_readmitted {

@@ -155,7 +155,7 @@ async fn only_live_nodes_must_confirm_deploy() {
     cluster.set_link(1, Link::Up);
     cluster.reconnect(1);
     let host = cluster.server(1).guests.host().clone();
-    let digests = || futures::executor::block_on(host.digests()).unwrap();
+    let digests = || tokio::runtime::Handle::current().block_on(host.digests()).unwrap();
     until("the node that came later has the component", || {
         tokio::task::block_in_place(|| {
             digests().iter().any(|listed_digest| listed_digest.to_string() == digest)

@@ -2,10 +2,10 @@
 //! grant leases depends on this.
 //!
 //! There is one voter set, or two during a membership change. A leader uses the sets of the newest membership
-//! in its own log, committed or not. Each new membership also needs a quorum of the previous one, so any
-//! other leader has the vote of at least one voter in each quorum counted here. If the two sets were counted
-//! as one, a partitioned leader could add voters from its own side and be acknowledged by a majority of the
-//! union.
+//! in its own log, committed or not. Each quorum of a new membership overlaps each quorum of the previous
+//! one, so any other leader has the vote of at least one voter in each quorum counted here. If the two sets
+//! were counted as one, a partitioned leader could add voters from its own side and be acknowledged by a
+//! majority of the union.
 
 use std::collections::BTreeSet;
 

@@ -1,6 +1,7 @@
 //! Rolling upgrades under load. Builds with two format levels run side by side, and the newer formats are
 //! written once all nodes can read them.
 
+mod mixed_raft;
 mod steady_load;
 mod stored_state;
 
