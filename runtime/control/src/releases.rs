@@ -11,7 +11,6 @@ use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
 
 use crate::author::Author;
-use crate::state::ControlState;
 use crate::versions::WorkloadVersion;
 
 /// Maximum number of releases retained per application. Most releases change few workloads, so this exceeds
@@ -99,21 +98,5 @@ impl Application {
             }
         }
         number
-    }
-}
-
-impl ControlState {
-    pub(crate) fn current_version(&self, name: &str) -> Option<VersionId> {
-        Some(VersionId::from(&*self.workloads.get(name)?.current))
-    }
-
-    pub(crate) fn canary_version(&self, name: &str) -> Option<VersionId> {
-        Some(VersionId::from(&*self.workloads.get(name)?.canary.as_ref()?.tried))
-    }
-
-    /// Drops the applications of which no workload is deployed or has state.
-    pub(crate) fn forget_deleted_applications(&mut self) {
-        let exists = |name: &String| self.workloads.contains_key(name) || self.left_by.contains_key(name);
-        self.applications.retain(|_, application| application.all_workloads().into_iter().any(exists));
     }
 }

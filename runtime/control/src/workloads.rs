@@ -10,10 +10,25 @@ use crate::legacy;
 use crate::level::FormatLevel;
 use crate::operation::ApplyContext;
 use crate::outcome::{ControlOutcome, ControlRejection};
+use crate::releases::VersionId;
 use crate::state::ControlState;
 use crate::versions::Workload;
 
 impl ControlState {
+    pub(crate) fn current_version(&self, name: &str) -> Option<VersionId> {
+        Some(VersionId::from(&*self.workloads.get(name)?.current))
+    }
+
+    pub(crate) fn canary_version(&self, name: &str) -> Option<VersionId> {
+        Some(VersionId::from(&*self.workloads.get(name)?.canary.as_ref()?.tried))
+    }
+
+    /// Drops the applications of which no workload is deployed or has state.
+    pub(crate) fn forget_deleted_applications(&mut self) {
+        let exists = |name: &String| self.workloads.contains_key(name) || self.left_by.contains_key(name);
+        self.applications.retain(|_, application| application.all_workloads().into_iter().any(exists));
+    }
+
     pub(crate) fn deploy(
         &mut self,
         context: &ApplyContext,
