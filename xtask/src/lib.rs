@@ -29,3 +29,5 @@ pub mod test;
 pub mod wasm_target;
 
 pub use commands::{Xtask, exit_code};
+// The manifest explains this dependency.
+use regex_syntax as _;

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::{Arc, LazyLock, OnceLock};
 use std::time::Duration;
 
-use shardloom_transport::outbound::system_ca_certificates;
+use shardloom_transport::outbound::{install_cryptography, system_ca_certificates};
 use shardloom_transport::pem::{missing_block_message, normalize};
 use ureq::tls::{Certificate, PemItem, RootCerts, TlsConfig};
 use ureq::{Agent, Proxy, ProxyBuilder, ProxyProtocol};
@@ -87,6 +87,7 @@ pub(crate) fn is_loopback(server: &str) -> bool {
 }
 
 fn agent(tls: TlsConfig, proxy: Option<Proxy>) -> Agent {
+    install_cryptography();
     let config = Agent::config_builder()
         .http_status_as_error(false)
         .max_redirects(0)

@@ -197,7 +197,7 @@ pub async fn start_with(options: ClusterOptions, state: StateOptions) -> Result<
         ..PeerOptions::default()
     };
     let net = PeerNet::bind_with_secret(options.listen_peer, secret, peer_options)?;
-    let assemble_result = assemble(&options, state, storage, net.clone(), first).await;
+    let assemble_result = Box::pin(assemble(&options, state, storage, net.clone(), first)).await;
     if assemble_result.is_err() {
         net.close().await;
     }

@@ -189,7 +189,7 @@ impl Topics {
 
     /// Returns the FNV-1a hash of the topics.
     pub fn digest(&self) -> u32 {
-        let bytes = self.0.iter().flat_map(|topic| topic.bytes().chain([b',']));
+        let bytes = self.0.iter().flat_map(|topic| topic.bytes().chain(*b","));
         bytes.fold(0x811c_9dc5, |digest, byte| (digest ^ u32::from(byte)).wrapping_mul(0x0100_0193))
     }
 

@@ -95,3 +95,9 @@ impl TrustStore {
             .map_err(|error| OutboundTlsError::Handshake(Arc::new(error)))
     }
 }
+
+/// Makes the nodes' cryptography the default of the process, for HTTP clients that bring none.
+pub fn install_cryptography() {
+    // This fails only if it is already installed.
+    let _ = Arc::unwrap_or_clone(crate::tls::provider()).install_default();
+}

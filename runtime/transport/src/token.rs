@@ -114,7 +114,7 @@ impl fmt::Display for JoinToken {
         bytes.extend_from_slice(&self.secret);
         bytes.extend_from_slice(&crc32fast::hash(&bytes).to_be_bytes());
         f.write_str(PREFIX)?;
-        for group in bytes.chunks_exact(5) {
+        for group in bytes.as_chunks::<5>().0 {
             let bits = group.iter().fold(0u64, |bits, byte| bits << 8 | u64::from(*byte));
             for letter in (0..8).rev() {
                 write!(f, "{}", ALPHABET[(bits >> (letter * 5) & 31) as usize] as char)?;
@@ -152,7 +152,7 @@ impl FromStr for JoinToken {
             return Err(TokenError::Length(values.len()));
         }
         let mut bytes = Vec::with_capacity(CONTENT_BYTES + 4);
-        for group in values.chunks_exact(8) {
+        for group in values.as_chunks::<8>().0 {
             let bits = group.iter().fold(0u64, |bits, value| bits << 5 | value);
             bytes.extend_from_slice(&bits.to_be_bytes()[3..]);
         }

@@ -114,8 +114,11 @@ impl MessageSimulation {
         };
         let changes = inbox::record_attempt(&log.state().rows, &key, number, &message, run, None, self.now)?;
         let from = message.from.context(OWN_ROWS)?.1.parse()?;
-        let finished_message = Some(TrackedMessage { number: message.method.parse()?, from, to })
-            .filter(|_| changes.pending_delta < 0);
+        let finished_message = (changes.pending_delta < 0).then_some(TrackedMessage {
+            number: message.method.parse()?,
+            from,
+            to,
+        });
         log.write(|state| {
             state.rows.apply(changes.writes);
             state.messages.extend(finished_message);

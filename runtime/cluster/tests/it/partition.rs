@@ -77,7 +77,7 @@ async fn partition_and_heal(cluster: &SharedRuntimeCluster, isolated_node: usize
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitioned_follower_stops_serving_and_recovers() {
-    let mut cluster = Box::pin(three_nodes()).await;
+    let mut cluster = three_nodes().await;
     let leader = cluster.leader(0).unwrap();
     partition_and_heal(&cluster, (leader + 1) % 3).await;
     cluster.stop_all().await;
@@ -85,7 +85,7 @@ async fn partitioned_follower_stops_serving_and_recovers() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitioned_leader_stops_serving_and_recovers() {
-    let mut cluster = Box::pin(three_nodes()).await;
+    let mut cluster = three_nodes().await;
     let leader = cluster.leader(0).unwrap();
     partition_and_heal(&cluster, leader).await;
     assert_ne!(cluster.leader((leader + 1) % 3), None);
@@ -136,7 +136,7 @@ async fn minority_site_leader_has_no_lease() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitioned_node_learns_of_removal() {
-    let mut cluster = Box::pin(three_nodes()).await;
+    let mut cluster = three_nodes().await;
     let leader = cluster.leader(0).unwrap();
     let (isolated_node, other_nodes) = ((leader + 1) % 3, [leader, (leader + 2) % 3]);
     cluster.cut(isolated_node);
@@ -159,7 +159,7 @@ async fn partitioned_node_learns_of_removal() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn partitioned_leader_reports_no_false_removal() {
-    let mut cluster = Box::pin(three_nodes()).await;
+    let mut cluster = three_nodes().await;
     // New nodes join through the first node, so another node must be the leader.
     if cluster.leader(0) == Some(0) {
         cluster.handle(0).step_down().await.unwrap();

@@ -56,12 +56,12 @@ async fn check_join_retry(new_token: bool) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn join_retry_with_same_token() {
-    Box::pin(check_join_retry(false)).await;
+    check_join_retry(false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn join_retry_with_new_token() {
-    Box::pin(check_join_retry(true)).await;
+    check_join_retry(true).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]

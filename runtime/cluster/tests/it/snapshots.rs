@@ -210,9 +210,11 @@ async fn copy_completes_under_heavy_writes() {
     cluster.set(Setting::MoveRate, 512 << 10).await;
     cluster.add_node().await;
     let writer = async {
-        for number in 200.. {
+        let mut number = 200;
+        loop {
             let began = Instant::now();
             write_to(&cluster, number, &value).await;
+            number += 1;
             // On a busy machine, a replica can barely catch up with a writer that never pauses.
             tokio::time::sleep(began.elapsed()).await;
         }

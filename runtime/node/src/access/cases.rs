@@ -168,7 +168,7 @@ fn evaluate(principal: &str, wants: &str) -> String {
             );
             access_result.and_then(|access_result| {
                 check_deploy_flags(&access_result, flags)
-                    .map(|()| Some(access_result.author().to_string()).filter(|_| flags.is_empty()))
+                    .map(|()| flags.is_empty().then(|| access_result.author().to_string()))
             })
         }
         _ => {

@@ -281,7 +281,7 @@ async fn concurrent_stored_replies_do_not_collide() {
         let (client, key) = (client.clone(), key.to_owned());
         async move { client.call_with("w", &key, "", &[("idempotency-key", "order")], b"add sum 1").await }
     };
-    for pair in tenants.chunks_exact(2) {
+    for pair in tenants.as_chunks::<2>().0 {
         let resume = state.delay_next_write();
         let mut calls = JoinSet::new();
         calls.spawn(call(&pair[0]));

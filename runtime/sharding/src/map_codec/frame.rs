@@ -166,7 +166,9 @@ impl<'a> FrameReader<'a> {
             u64::from_le_bytes(word)
         };
         let table: Vec<Replica> = entries
-            .chunks_exact(TABLE_ENTRY_BYTES)
+            .as_chunks::<TABLE_ENTRY_BYTES>()
+            .0
+            .iter()
             .map(|entry| Replica { node: NodeId(word(&entry[..8])), disk: DiskId(word(&entry[8..])) })
             .collect();
         if table.is_sorted_by(|a, b| a < b) {

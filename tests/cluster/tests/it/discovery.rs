@@ -87,8 +87,8 @@ fn same_command_joins_and_rejoins() {
         machines.start(2)?;
         machines.start(3)?;
         ensure!(machines.wait_for_cluster(&[0, 1, 2, 3])? == cluster);
-        for index in 0..4 {
-            machines.nodes[index].kill()?;
+        for node in &mut machines.nodes[..4] {
+            node.kill()?;
         }
         (0..4).try_for_each(|index| machines.start(index))?;
         ensure!(machines.wait_for_cluster(&[0, 1, 2, 3])? == cluster);

@@ -49,7 +49,7 @@ impl AuthorizedCall<'_> {
                 self.handle.view.quota_exempt_growth(&idempotency_record_writes(&shared_update.writes))?;
             Ok(shared_rows.track_change(view, shared_update)?)
         });
-        let change = Some(change).filter(|_| !shared.is_empty());
+        let change = (!shared.is_empty()).then_some(change);
         let completion = self.write_edit(writes, change, rows.len()).await;
         if matches!(completion.log_effect, LogEffect::Appended) {
             self.handle.view.add_quota_exempt_bytes(growth);

@@ -263,7 +263,7 @@ impl ShardTask {
             self.context.metrics.instances_recycled.inc();
         }
         let awaits_flush = warm.timeouts != Timeouts::None;
-        self.warm = Some(warm).filter(|_| is_reusable && (!needs_recycling || awaits_flush));
+        self.warm = (is_reusable && (!needs_recycling || awaits_flush)).then_some(warm);
     }
 
     /// Takes an instance of this epoch and revision, or creates one.

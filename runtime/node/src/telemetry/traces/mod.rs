@@ -284,6 +284,7 @@ fn trusted_roots() -> RootCerts {
 
 impl Default for ExportClient {
     fn default() -> ExportClient {
+        shardloom_transport::outbound::install_cryptography();
         let config =
             ureq::Agent::config_builder().timeout_global(Some(EXPORT_TIMEOUT)).http_status_as_error(false);
         ExportClient {

@@ -166,7 +166,7 @@ impl PendingBuild<'_> {
         let base = self.directory.canonicalize()?;
         let inputs = Vec::from_iter(inputs.iter().filter_map(|path| relative_path(&base, path)));
         let made_of =
-            Some(full_digest(self.directory, self.project, &self.source, &inputs)?).filter(|_| !was_edited);
+            (!was_edited).then_some(full_digest(self.directory, self.project, &self.source, &inputs)?);
         let code = match self.code_source.filter(|_| !was_edited) {
             Some(source) => Some(CodeRecord {
                 sections_bytes: output.sections_bytes,

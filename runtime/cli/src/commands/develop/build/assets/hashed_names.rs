@@ -46,7 +46,7 @@ fn split_hash<'a>(directory: &str, file_name: &'a str) -> Option<(&'a str, &'a s
     hexadecimal.or_else(|| {
         let (name, hash) = stem.split_at_checked(stem.len().checked_sub(HASH_CHARS)?)?;
         let is_base64 = hash.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
-        Some((name.strip_suffix(['-', '.'])?, hash)).filter(|_| is_base64)
+        is_base64.then_some((name.strip_suffix(['-', '.'])?, hash))
     })
 }
 
