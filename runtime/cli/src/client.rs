@@ -397,7 +397,7 @@ impl Client {
         let mut request =
             Request::builder().method(outgoing.method.clone()).uri(format!("{server}{}", outgoing.path));
         for (name, value) in &outgoing.headers {
-            request = request.header(*name, value);
+            request = request.header(*name, value.as_bytes());
         }
         let names_cluster = outgoing.headers.iter().any(|(name, _)| *name == CLUSTER_HEADER);
         if let Some(id) = self.cluster_for(server).filter(|_| !names_cluster) {

@@ -20,6 +20,7 @@ use tokio::sync::oneshot;
 use wasmtime::Store;
 use wasmtime::component::{Accessor, Component, ComponentExportIndex, InstancePre, ResourceTable};
 use wasmtime_wasi_http::p2::bindings::http::types::Scheme;
+use wasmtime_wasi_http::p2::body::{HostOutgoingBody, StreamContext};
 use wasmtime_wasi_http::{WasiHttpView, p2, p3};
 
 use self::buffered::BufferedHandle;
@@ -203,7 +204,14 @@ async fn call_p2(
 /// Drops the resources that a component left open when it returned. Some components never finish their
 /// bodies, even though they are complete.
 fn drop_resources(store: &mut Store<Guest>) {
-    *store.data_mut().http().table = ResourceTable::new();
+    let mut table = std::mem::replace(store.data_mut().http().table, ResourceTable::new());
+    for (_, entry) in table.iter_mut() {
+        if let Some(body) = entry.into_entry_mut().downcast_mut::<HostOutgoingBody>() {
+            let (placeholder, _) = HostOutgoingBody::new(StreamContext::Response, None, 1, 1);
+            // A body with the wrong length fails, and its reader reports that.
+            let _ = std::mem::replace(body, placeholder).finish(None);
+        }
+    }
 }
 
 /// Accepts a body that the component did not finish, unless its length differs from `content-length`.

@@ -171,7 +171,9 @@ impl IntoResponse for Problem {
         }
         if self.code == Code::Unauthenticated || self.challenge.is_some() {
             let params = self.challenge.map_or_else(String::new, |params| format!(", {params}"));
-            if let Ok(challenge) = HeaderValue::try_from(format!("Bearer realm=\"shardloom\"{params}")) {
+            if let Ok(challenge) =
+                HeaderValue::try_from(format!("Bearer realm=\"shardloom\"{params}").into_bytes())
+            {
                 headers.insert(header::WWW_AUTHENTICATE, challenge);
             }
         }

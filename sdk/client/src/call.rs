@@ -127,10 +127,13 @@ impl Call {
         let mut headers = HeaderMap::with_capacity(self.headers.len() + 2);
         for (name, value) in &self.headers {
             let name = HeaderName::try_from(name).map_err(CallError::invalid_call)?;
-            headers.append(name, HeaderValue::try_from(value).map_err(CallError::invalid_call)?);
+            headers.append(name, HeaderValue::from_bytes(value.as_bytes()).map_err(CallError::invalid_call)?);
         }
         if let Some(key) = &self.idempotency_key {
-            headers.insert(IDEMPOTENCY_KEY, HeaderValue::try_from(key).map_err(CallError::invalid_call)?);
+            headers.insert(
+                IDEMPOTENCY_KEY,
+                HeaderValue::from_bytes(key.as_bytes()).map_err(CallError::invalid_call)?,
+            );
         }
         let path = PathAndQuery::try_from(path).map_err(CallError::invalid_call)?;
         Ok(RequestTemplate { method: Method::POST, path, headers, body: self.body.clone(), cluster: None })
@@ -164,7 +167,10 @@ impl RequestTemplate {
         self.headers.insert(ACCEPT, HeaderValue::from_static(EVENT_STREAM));
         self.headers.remove(LAST_EVENT_ID);
         if let Some(id) = after {
-            self.headers.insert(LAST_EVENT_ID, HeaderValue::try_from(id).map_err(CallError::invalid_call)?);
+            self.headers.insert(
+                LAST_EVENT_ID,
+                HeaderValue::from_bytes(id.as_bytes()).map_err(CallError::invalid_call)?,
+            );
         }
         Ok(self)
     }

@@ -30,7 +30,9 @@ def address() -> str:
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     flags = ["--nodes", "1", "--shards", "4", "--http-port", str(port), "--data", str(_directory() / "data")]
-    node = subprocess.Popen([PROGRAM, "dev", *flags], stdout=subprocess.PIPE, text=True)
+    # Beside other suites, a debug build can need minutes to compile the interpreter.
+    environment = {**os.environ, "SHARDLOOM_SET": "timings.compile_ms=500000"}
+    node = subprocess.Popen([PROGRAM, "dev", *flags], stdout=subprocess.PIPE, text=True, env=environment)
     _resources.enter_context(node)
     _resources.callback(node.kill)
     if not any("serves" in line for line in node.stdout):

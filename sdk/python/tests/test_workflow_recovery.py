@@ -119,7 +119,7 @@ class Recovery(Base):
         async def script(self, step):
             await step.do("tell", lambda: self.send("other", "k").note("x" * size), retries=2)
 
-        size = 50_000
+        size = 1_100_000
         run = deploy(script)
         self.assertEqual((end(run), run.status()["steps"][0]["attempts"]), ("host", 3))
         size = 1
@@ -284,7 +284,7 @@ class Calls(Base):
         return deploy(script)
 
     def test_late_reply_has_the_result_or_the_failure(self):
-        cases = [(2, ("xx", 102)), (0, (["conflict", "sold out"], 0)), (50_000, ("timeout", 0))]
+        cases = [(2, ("xx", 102)), (0, (["conflict", "sold out"], 0)), (1_100_000, ("timeout", 0))]
         for count, expected in cases:
             run = self.start(count)
             self.assertEqual([end(run), resume(run)], ["timeout", "timeout"])

@@ -171,7 +171,7 @@ impl RequestBuilder<'_> {
     pub fn send(self) -> Result<Reply> {
         let mut request = Request::builder().method(self.method).uri(&self.url);
         for (name, value) in &self.headers {
-            request = request.header(name, value);
+            request = request.header(name, value.as_bytes());
         }
         let sent_at = Instant::now();
         let agent = &self.http.agent;

@@ -14,7 +14,7 @@ const SDK_TESTS: [&str; 4] = [
     "test/manual.test.js",
     "test/pages.test.js",
 ];
-const PACKAGE_TESTS: [&str; 1] = ["test/kysely.test.js"];
+const PACKAGE_TESTS: [&str; 2] = ["test/kysely.test.js", "test/tracker.test.js"];
 
 pub fn run() -> Result<Skips> {
     let mut skips = Nextest::filtered(filters::MANUAL).run()?;

@@ -115,5 +115,5 @@ impl Rules {
 }
 
 pub fn is_valid_header(name: &str, value: &str) -> bool {
-    HeaderName::try_from(name).is_ok() && HeaderValue::from_str(value).is_ok()
+    HeaderName::try_from(name).is_ok() && HeaderValue::from_bytes(value.as_bytes()).is_ok()
 }

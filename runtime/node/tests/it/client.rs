@@ -79,7 +79,7 @@ impl Client {
     ) -> Reply {
         let mut request = ureq::http::Request::builder().method(method).uri(format!("{}{path}", self.base));
         for (name, value) in headers {
-            request = request.header(*name, *value);
+            request = request.header(*name, value.as_bytes());
         }
         let (agent, request) = (self.agent.clone(), request.body(body.to_vec()).unwrap());
         tokio::task::spawn_blocking(move || {

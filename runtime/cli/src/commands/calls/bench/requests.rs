@@ -160,7 +160,7 @@ fn normalize_header(line: &str) -> anyhow::Result<String> {
     let (name, value) =
         line.split_once(':').with_context(|| format!("--header {line:?}: expected NAME: VALUE"))?;
     let (name, value) = (name.trim().to_ascii_lowercase(), value.trim());
-    let is_valid = HeaderName::try_from(&name).is_ok() && HeaderValue::try_from(value).is_ok();
+    let is_valid = HeaderName::try_from(&name).is_ok() && HeaderValue::from_bytes(value.as_bytes()).is_ok();
     ensure!(is_valid, "--header {line:?} is not a valid HTTP header");
     if RESERVED_HEADERS.contains(&name.as_str()) {
         bail!("--header {name} is set automatically and cannot be overridden");

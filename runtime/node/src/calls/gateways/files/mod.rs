@@ -246,7 +246,7 @@ impl FileTable {
 }
 
 fn redirect(status: StatusCode, location: String) -> Response {
-    (status, [(header::LOCATION, location)]).into_response()
+    (status, [(header::LOCATION, location.into_bytes())]).into_response()
 }
 
 fn method_not_allowed() -> Response {

@@ -62,9 +62,10 @@ impl RuleTable {
                 }
             }
             for (name, template) in &rule.added {
-                if let (Ok(name), Ok(value)) =
-                    (HeaderName::try_from(name), HeaderValue::try_from(captures.expand(template)))
-                {
+                if let (Ok(name), Ok(value)) = (
+                    HeaderName::try_from(name),
+                    HeaderValue::from_bytes(captures.expand(template).as_bytes()),
+                ) {
                     added.append(name, value);
                 }
             }

@@ -40,7 +40,7 @@ pub(super) fn parse(call: &ObjectCall, limits: &Limits) -> Result<HeaderMap, Pro
     }
     let mut headers = HeaderMap::new();
     for (name, value) in &call.headers {
-        let field = HeaderName::try_from(name).ok().zip(HeaderValue::try_from(value).ok());
+        let field = HeaderName::try_from(name).ok().zip(HeaderValue::from_bytes(value.as_bytes()).ok());
         let appended = field.and_then(|(name, value)| headers.try_append(name, value).ok());
         appended.ok_or_else(|| bad_request(format!("the header {name:?} has an invalid name or value")))?;
     }

@@ -154,7 +154,7 @@ fn extract_token(headers: &mut HeaderMap) -> Vec<String> {
         (header::SEC_WEBSOCKET_PROTOCOL, other_protocols.join(", ")),
     ];
     for (name, value) in rewritten_headers {
-        if let Ok(value) = HeaderValue::try_from(value) {
+        if let Ok(value) = HeaderValue::try_from(value.into_bytes()) {
             headers.insert(name, value);
         }
     }

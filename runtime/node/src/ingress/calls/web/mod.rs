@@ -126,7 +126,7 @@ pub(super) fn component_response(
     let uses_component_length = |status: u16| head || is_streamed || status == StatusCode::NOT_MODIFIED;
     let reply_header = |name: &HeaderName| {
         let value = reply?.headers.iter().find(|(field, _)| field == name.as_str())?;
-        HeaderValue::from_str(&value.1).ok()
+        HeaderValue::from_bytes(value.1.as_bytes()).ok()
     };
     let length =
         reply.filter(|reply| uses_component_length(reply.status)).and(reply_header(&header::CONTENT_LENGTH));

@@ -87,7 +87,10 @@ fn map_header(headers: &mut HeaderMap, name: &HeaderName, rewrite: impl Fn(&str)
     headers.remove(name);
     for line in lines {
         let new_value = std::str::from_utf8(line.as_bytes()).ok().and_then(&rewrite);
-        headers.append(name.clone(), new_value.and_then(|text| text.parse().ok()).unwrap_or(line));
+        headers.append(
+            name.clone(),
+            new_value.and_then(|text| HeaderValue::from_bytes(text.as_bytes()).ok()).unwrap_or(line),
+        );
     }
 }
 
