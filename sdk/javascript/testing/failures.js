@@ -23,7 +23,7 @@ export class HandlerFailure extends Error {
     const call = [method && `${method} of`, key ? `${workload}/${key}` : workload, trigger && `(${trigger})`].filter(Boolean).join(" ");
     super(`${call} failed: ${cause instanceof Error ? cause.message : cause}`, { cause });
     Object.assign(this, { workload, key, method });
-    // The default reporter of Node.js 20 does not print `cause`.
+    // The first stack in a test's report must point to the handler, and not to the test host.
     const frames = cause instanceof Error ? cause.stack?.match(/^ +at .*$/gm) : undefined;
     if (frames) Object.assign(this, { stack: [`${this.name}: ${this.message}`, ...frames].join("\n") });
   }
