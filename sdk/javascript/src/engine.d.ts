@@ -30,6 +30,11 @@ export function createChannel(type: `future<${string}>`): [Reader<Outcome>, Writ
 export function encode(text: string): Uint8Array<ArrayBuffer>;
 /** Returns undefined if the bytes are not valid UTF-8. */
 export function decode(bytes: Uint8Array): string | undefined;
+/**
+ * Returns the JSON of a tree of plain objects, arrays and primitives, if parsing gives that tree back. It runs no code of the
+ * program. Undefined only means that the caller must look at the value itself.
+ */
+export function exactJson(value: unknown): string | undefined;
 
 /** Runs a function when no microtask is left. The microtasks that it adds run before the next such function. */
 export function onIdle(callback: () => void): void;

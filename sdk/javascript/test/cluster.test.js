@@ -16,6 +16,7 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
 import { world } from "../testing/world.js";
+import { outcomeOf, programsOf } from "./deployed/programs.js";
 import { intlComparison } from "./intl/comparison.js";
 import { sqlScenarios } from "./sql/scenarios.js";
 
@@ -465,6 +466,12 @@ function picker(seed) {
   return (items) => items[(seed = (seed * 48_271) % 2_147_483_647) % items.length];
 }
 
+/** Returns whether no object occurs twice in a value. */
+function isTree(value, seen) {
+  if (typeof value !== "object" || value === null) return true;
+  return !seen.has(value) && seen.add(value) && Object.values(value).every((part) => isTree(part, seen));
+}
+
 test("every recursion in the engine ends in a catchable error", async () => {
   const { ways, overflows } = await callEngine("names");
   for (const name of overflows) assert.match(await callEngine("overflow", name), /^(Range|Syntax)Error$/, name);
@@ -482,6 +489,22 @@ test("large calls, stacks and failed allocations are as in V8", async () => {
   assert.match(builtIn, /^TypeError: bad input\n {4}at stack \(test\/deployed\/engine\.ts:\d+\)$/);
   assert.match(derived, /^Error: no\n {4}at /);
   assert.equal(await callEngine("tooLong"), "InternalError");
+});
+
+test("the engine's short paths give the results of V8", async () => {
+  let exactCount = 0;
+  for (let seed = 0; seed < 10 * Number(process.env.SHARDLOOM_RUNS ?? 1); seed++) {
+    const programs = programsOf(seed, 300);
+    for (const [index, [outcome, exact]] of (await callEngine("run", programs)).entries()) {
+      assert.equal(outcome, outcomeOf(programs[index]), programs[index]);
+      if (exact === null) continue;
+      exactCount++;
+      const value = new Function(programs[index])();
+      assert.deepEqual(JSON.parse(exact), structuredClone(value), programs[index]);
+      assert.ok(isTree(value, new Set()), programs[index]);
+    }
+  }
+  assert.ok(exactCount > 1000, `only ${exactCount} values were exact`);
 });
 
 test("an anchored pattern is tried only at the start, and matches as in V8", async () => {

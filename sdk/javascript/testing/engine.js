@@ -17,6 +17,9 @@ export const encode = (text) => ENCODER.encode(text);
 /** @param {Uint8Array} bytes */
 export const decode = (bytes) => (isUtf8(bytes) ? Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).toString() : undefined);
 
+/** Callers have a general path, which gives the same result. */
+export const exactJson = () => undefined;
+
 /**
  * A tick that a microtask schedules runs once no microtask is left.
  *

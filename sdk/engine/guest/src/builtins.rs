@@ -1,13 +1,22 @@
 //! The module `#engine`. `sdk/javascript/src/engine.d.ts` documents it.
 
+use rquickjs_sys::{JSContext, JSValue};
+
+use crate::realm::context;
 use crate::value::{Result, Value, atom, type_error};
 use crate::{build_io, channels, host, jobs, native};
 
+unsafe extern "C" {
+    /// From the patch `plain-json`.
+    fn JS_StringifyPlain(context: *mut JSContext, value: JSValue, is_exact: bool) -> JSValue;
+}
+
 type Function = fn(&Value) -> Result;
 
-const FUNCTIONS: [(&str, Function); 9] = [
+const FUNCTIONS: [(&str, Function); 10] = [
     ("encode", |text| text.with_utf8(Value::bytes)?),
     ("decode", decode),
+    ("exactJson", exact_json),
     ("createChannel", channels::create),
     ("onIdle", |callback| {
         jobs::on_idle(callback.clone());
@@ -33,6 +42,11 @@ pub(crate) fn define() -> Result<()> {
     // QuickJS's own function would read the wall clock.
     let now = native::function("now", 0, |_, _| Ok(Value::number(host::monotonic_milliseconds())))?;
     Value::global().get(atom("performance"))?.define(atom("now"), now)
+}
+
+fn exact_json(value: &Value) -> Result {
+    // SAFETY: the context and the value are alive.
+    Value::checked(unsafe { JS_StringifyPlain(context(), value.raw(), true) })
 }
 
 fn decode(bytes: &Value) -> Result {

@@ -22,6 +22,8 @@ const STACK_RESERVE_BYTES: usize = 48 << 10;
 unsafe extern "C" {
     /// From the patch `immortal-snapshot`.
     fn JS_FreezeHeap(runtime: *mut JSRuntime);
+    /// Unless the module calls this itself, the linker wraps every export in the C library's start and exit.
+    safe fn __wasm_call_ctors();
 }
 
 #[unsafe(no_mangle)]
@@ -40,6 +42,7 @@ extern "C" fn initialize() -> bool {
         buffer.iter_mut().zip(seed.iter().cycle()).for_each(|(byte, seed)| *byte = *seed);
         0
     }
+    __wasm_call_ctors();
     let seed = take_input();
     let options = qjs::JSRuntimeOptions {
         version: qjs::JS_RUNTIME_OPTIONS_VERSION as c_int,

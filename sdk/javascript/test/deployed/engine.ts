@@ -1,6 +1,10 @@
 // The engine's patches, as a handler sees them.
 
 import { json, methods } from "@shardloom/guest";
+// In a file outside `src/`, the name `#engine` resolves to the stand-in for Node.js.
+import { exactJson } from "data:text/javascript,export { exactJson } from '%23engine'";
+
+import { outcomeOf } from "./programs.js";
 
 const DEPTH = 100_000;
 
@@ -69,6 +73,14 @@ function recurse(ways: string[]) {
   return { error: nameOfError(again), depth };
 }
 
+function exactJsonOf(program: string) {
+  try {
+    return exactJson(new Function(program)()) ?? null;
+  } catch {
+    return null;
+  }
+}
+
 class Refusal extends Error {}
 
 export const handler = methods({
@@ -79,6 +91,7 @@ export const handler = methods({
   stack: () => json([new TypeError("bad input").stack, new Refusal("no").stack]),
   tooLong: () => json(nameOfError(() => "a".repeat(2 ** 20).padEnd(2 ** 29))),
   match: (request) => json((request.json() as string[][]).map(([source, flags, text]) => text!.replace(new RegExp(source!, flags), "<$&>"))),
+  run: (request) => json((request.json() as string[]).map((program) => [outcomeOf(program), exactJsonOf(program)])),
   tokenize() {
     // Trying each position would take 5,000,000,000 steps, which exceeds the CPU time limit.
     const text = "a".repeat(100_000);
