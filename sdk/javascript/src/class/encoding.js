@@ -1,6 +1,6 @@
 // The JSON encoding of arguments, results, events and state.
 
-import { decode } from "#engine";
+import { decode, exactJson } from "#engine";
 
 import { Invalid } from "../failure.js";
 import { NESTING_MAX, tooDeep } from "../nesting.js";
@@ -32,6 +32,8 @@ function expectJson(value, subject) {
  * @returns {string}
  */
 export function stringify(value, subject) {
+  const text = exactJson(value);
+  if (text !== undefined) return text;
   if (value === undefined || !isPlain(value, NESTING_MAX)) expectJson(value, subject);
   return JSON.stringify(value);
 }

@@ -3,7 +3,7 @@
 import { Headers, headersOfPairs, pairsOfHeaders } from "../web/headers.js";
 import { Request, cfOf } from "../web/request.js";
 import { Response, givenStatusTextOf } from "../web/response.js";
-import { isJsonPrimitive } from "./serialization.js";
+import { serializePlain } from "./serialization.js";
 import { unsupported } from "./unsupported.js";
 import { encodeMessage, takeBody } from "./wire.js";
 
@@ -46,16 +46,17 @@ function encodeValues(head, readBody = takeBody) {
 }
 
 /**
- * Most calls have only primitives, and a template costs a fraction of serializing the head.
+ * Most calls have only plain values, and a template costs a fraction of serializing the head.
  *
  * @param {string | undefined} name The object's.
  * @param {string} member
  * @param {unknown[] | undefined} args Undefined to read a property.
  */
 export function encodeCall(name, member, args) {
-  if (args === undefined || !args.every(isJsonPrimitive)) return encodeValues({ name, member, isCall: args !== undefined, values: args ?? [] });
+  const values = args?.length === 0 ? "[]" : serializePlain(args);
+  if (values === undefined) return encodeValues({ name, member, isCall: args !== undefined, values: args ?? [] });
   const nameField = name === undefined ? "" : `"name":${JSON.stringify(name)},`;
-  return `{${nameField}"member":${JSON.stringify(member)},"isCall":true,"values":${args.length === 0 ? "[]" : JSON.stringify(args)}}`;
+  return `{${nameField}"member":${JSON.stringify(member)},"isCall":true,"values":${values}}`;
 }
 
 /**
@@ -64,7 +65,8 @@ export function encodeCall(name, member, args) {
  */
 export function encodeResult(result, readBody) {
   if (result === undefined) return '{"values":[]}';
-  return isJsonPrimitive(result) ? `{"values":[${JSON.stringify(result)}]}` : encodeValues({ values: [result] }, readBody);
+  const text = serializePlain(result);
+  return text === undefined ? encodeValues({ values: [result] }, readBody) : `{"values":[${text}]}`;
 }
 
 /** @param {{ values: unknown[], http?: HttpValue[] }} head */

@@ -9,6 +9,8 @@
 
 import manifest from "shardloom-cloudflare/manifest";
 
+import { exactJson } from "#engine";
+
 import { NESTING_MAX, tooDeep } from "../nesting.js";
 
 /** @typedef {{ positions: Map<object, number>, rejectsInstances: boolean, levelsLeft: number }} Encoding */
@@ -35,9 +37,19 @@ function notCloneable(type) {
  *
  * @param {unknown} value
  */
-export function isJsonPrimitive(value) {
+function isJsonPrimitive(value) {
   if (typeof value === "number") return value - value === 0 && (value !== 0 || 1 / value > 0);
   return typeof value === "string" || typeof value === "boolean" || value === null;
+}
+
+/**
+ * Serializes most values without walking them in JavaScript, and returns undefined for the others.
+ *
+ * @param {unknown} value
+ */
+export function serializePlain(value) {
+  const text = exactJson(value);
+  return typeof value === "object" && text !== undefined && (text.includes('"$"') || text.includes('"__proto__"')) ? undefined : text;
 }
 
 /**
@@ -45,7 +57,8 @@ export function isJsonPrimitive(value) {
  * @param {"storage" | "rpc"} [purpose] Storage keeps the fields of a class instance, but RPC rejects it.
  */
 export function serialize(value, purpose = "storage") {
-  if (isJsonPrimitive(value)) return JSON.stringify(value);
+  const text = serializePlain(value);
+  if (text !== undefined) return text;
   const isRpc = purpose === "rpc";
   return JSON.stringify(encode(value, { positions: new Map(), rejectsInstances: isRpc, levelsLeft: NESTING_MAX + (isRpc ? MESSAGE_LEVELS : 0) }));
 }
