@@ -13,7 +13,6 @@ import { Response } from "../web/response.js";
 import { viewOf } from "../web/webidl.js";
 import { FixedLengthStream, IdentityTransformStream } from "./identity-streams.js";
 import { unsupportedFunction } from "./unsupported.js";
-import { upgradeResponse } from "./upgrade.js";
 import { BROWSER_ATTRIBUTES, DIALECT } from "./web-dialect.js";
 import { CloseEvent, WebSocket, WebSocketPair, WebSocketRequestResponsePair } from "./websocket.js";
 
@@ -29,9 +28,7 @@ const GLOBALS = {
   HTMLRewriter: unsupportedFunction("HTMLRewriter"),
   // Libraries such as Hono select their code for Workers by this name.
   navigator: Object.freeze({ userAgent: "Cloudflare-Workers", hardwareConcurrency: 1, language: "en", languages: Object.freeze(["en"]) }),
-  Response: new Proxy(Response, {
-    construct: (Class, args, Subclass) => (args[1]?.webSocket ? upgradeResponse(args[1]) : Reflect.construct(Class, args, Subclass)),
-  }),
+  Response,
   scheduler: {
     /** @type {(milliseconds: number, options?: {}) => Promise<unknown>} */
     wait: (milliseconds, options) => delay(milliseconds, undefined, options),
@@ -39,7 +36,7 @@ const GLOBALS = {
 };
 
 for (const [name, value] of Object.entries(GLOBALS)) Object.defineProperty(globalThis, name, { value, configurable: true, writable: true });
-Object.assign(Response.prototype, { constructor: GLOBALS.Response, webSocket: null });
+Object.assign(Response.prototype, { webSocket: null });
 
 followWorkerd(DIALECT);
 for (const name of BROWSER_ATTRIBUTES) Reflect.deleteProperty(Request.prototype, name);

@@ -5,6 +5,7 @@
 import manifest from "shardloom-cloudflare/manifest";
 
 import { toEnum } from "../web/webidl.js";
+import { upgradeResponse } from "./upgrade.js";
 
 /** @type {Record<number, string>} */
 const STATUS_TEXTS = {
@@ -80,6 +81,8 @@ export const BROWSER_ATTRIBUTES = ["credentials", "destination", "duplex", "isHi
 /** @type {import("../web/dialect.js").Dialect} */
 export const DIALECT = {
   keepsBom: !manifest.compatibility.stripsBom,
+
+  upgradeResponse,
 
   statusTextOf: (status) => STATUS_TEXTS[status] ?? CLASS_TEXTS[Math.floor(status / 100) - 2] ?? "",
 

@@ -11,7 +11,7 @@ import { defineInterface, toByteString, toDictionary } from "./webidl.js";
 /** @import { Content, ResponseParts } from "../chunks.js" */
 /** @import { Headers, Pairs } from "./headers.js" */
 /** @typedef {Readonly<{ statusText: string | undefined, type: string, url: string, redirected: boolean, isImmutable: boolean }>} Details */
-/** @typedef {{ status?: unknown, statusText?: unknown, headers?: unknown }} ResponseInit */
+/** @typedef {{ status?: unknown, statusText?: unknown, headers?: unknown, webSocket?: unknown }} ResponseInit */
 
 /** Statuses whose responses have no body. */
 export const BODILESS = [204, 205, 304];
@@ -88,6 +88,7 @@ export class Response {
       return;
     }
     const given = toDictionary(init);
+    if (workerd !== undefined && given.webSocket) return workerd.upgradeResponse(given);
     const { headers, status } = given;
     const statusText = #details in given ? given.#details.statusText : given.statusText;
     this.#pairs = headers === undefined ? [] : pairsOfInit(headers);
