@@ -9,7 +9,7 @@ export const DIFFERENCES = {
   "rejected handshake": {
     workerd: "Error: Unexpected server response: 403",
     shardloom: { code: 4403, reason: "members only" },
-    reason: "The object's fetch runs in the connect hook, after the node has completed the handshake.",
+    reason: "The object's fetch runs in the connect hook, after the node has committed to a successful handshake.",
   },
   "writes just before abort": {
     workerd: [],

@@ -25,6 +25,8 @@ pub const PARAMS_HEADER: &str = "shardloom-params";
 
 /// The header that names a [`SocketHook`] in a request, and that selects hooks in the opening reply.
 pub const SOCKET_HEADER: &str = "shardloom-socket";
+/// The header with which an opening reply that selects hooks delays the handshake.
+const HANDSHAKE_HEADER: &str = "shardloom-handshake";
 
 /// The reason for a call on behalf of a WebSocket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,6 +65,11 @@ impl GuestReply {
     /// Returns whether this reply to an opening query selects socket hooks.
     pub fn selects_hooks(&self) -> bool {
         self.header(SOCKET_HEADER).is_some_and(|value| value.trim().eq_ignore_ascii_case("hooks"))
+    }
+
+    /// Returns whether the client's handshake completes only after the connect hook.
+    pub fn delays_handshake(&self) -> bool {
+        self.selects_hooks() && self.header(HANDSHAKE_HEADER) == Some("after-connect")
     }
 
     /// Returns the list of topics to which this reply lets its client subscribe, or `None` if it allows no

@@ -113,6 +113,17 @@ describe("cloudflare:workers", () => {
     };
   }));
 
+  it("opens a socket only once its object has it", () => comparison.check(async (endpoint) => {
+    const searches = [0, 1, 5, 40, 300].flatMap((delay) => [`delay=${delay}`, `delay=${delay}&listen`]);
+    const margins = await Promise.all(searches.map(async (search, index) => {
+      const peer = await endpoint.connect(`/room/opening-${index % 3}?${search}`);
+      const openedAt = Date.now();
+      await peer.next();
+      return openedAt - (await peer.nextJson());
+    }));
+    return { "opened too early": searches.filter((_, index) => !(margins[index] >= 0)) };
+  }));
+
   it("relays a Blob as its bytes", () => comparison.check(async (endpoint) => ({ echo: await ask(await join(endpoint, "blob?listen&echo"), Uint8Array.of(1, 255)) })));
 
   it("delivers frames and closes", () => comparison.check(async (endpoint) => {

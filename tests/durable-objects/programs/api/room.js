@@ -2,11 +2,12 @@
 
 import { DurableObject } from "cloudflare:workers";
 
-/* global WebSocketPair, WebSocketRequestResponsePair */
+/* global scheduler, WebSocketPair, WebSocketRequestResponsePair */
 
 export class Room extends DurableObject {
-  fetch({ url, headers }) {
+  async fetch({ url, headers }) {
     const { searchParams } = new URL(url);
+    if (searchParams.has("delay")) await scheduler.wait(Number(searchParams.get("delay")));
     if (searchParams.has("reject")) return new Response("members only", { status: 403 });
     const [client, socket] = Object.values(new WebSocketPair());
     if (searchParams.has("listen")) {
@@ -18,6 +19,7 @@ export class Room extends DurableObject {
       socket.serializeAttachment(new Map([["padding", "x".repeat(16_000)]]));
     }
     socket.send(JSON.stringify([url, ...["x-user", "x-role", "cookie", "authorization"].map((name) => headers.get(name))]));
+    if (searchParams.has("delay")) socket.send(`${Date.now()}`);
     const protocol = searchParams.get("protocol");
     return new Response(null, { status: 101, webSocket: client, headers: protocol ? { "sec-websocket-protocol": protocol } : {} });
   }

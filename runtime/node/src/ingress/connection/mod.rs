@@ -48,7 +48,7 @@ use self::backpressure::{PacedBody, StreamExecutor};
 use self::http_version::SniffedIo;
 use self::idle::{ActivityToken, ConnectionTimeouts, TimeoutIo, TrackedBody};
 use self::malformed::ErrorBodyIo;
-use self::takeover::{ConnectionSlot, SubscriberResponse, Takeover};
+use self::takeover::{ConnectionSlot, HoldingIo, SubscriberResponse, TakenConnection, Takeover};
 use self::unread::UnreadTracker;
 use crate::calls::in_flight::ConnectionBudget;
 use crate::server::shutdown::Shutdown;
@@ -245,7 +245,7 @@ async fn serve_one<I>(
                 slots.0.move_to(&slots.1);
                 let takeover = response.extensions_mut().remove::<Takeover>();
                 is_last = takeover.is_none();
-                *slots.0.takeover() = takeover.unwrap_or_default();
+                *slots.0.takeover() = takeover;
             }
             if let (true, Ok(response)) = (is_last, &mut response) {
                 response.headers_mut().insert(header::CONNECTION, HeaderValue::from_static("close"));
@@ -267,7 +267,7 @@ async fn serve_one<I>(
         // requests.
         .header_read_timeout(None)
         .max_header_size(limits.head_bytes)
-        .serve_connection(TokioIo::new(ErrorBodyIo::new(io)), service);
+        .serve_connection(TokioIo::new(ErrorBodyIo::new(HoldingIo::new(io, Arc::clone(&slot)))), service);
     let is_complete = {
         let mut serve_future = pin!(poll_fn(|cx| connection.poll_without_shutdown(cx)));
         // All connections share the lock of the parent token.
@@ -296,10 +296,11 @@ async fn serve_one<I>(
         let _ = (&mut connection).await;
     }
     let http1::Parts { io, read_buf, .. } = connection.into_parts();
-    let (mut io, upgrade_handler) = (io.into_inner().into_inner(), slot.takeover().take());
+    let HoldingIo { mut io, held, .. } = io.into_inner().into_inner();
+    let upgrade_handler = slot.takeover().as_ref().and_then(Takeover::take);
     if let Some(upgrade_handler) = upgrade_handler {
         io.io_mut().disable_read_timeouts();
-        return upgrade_handler(Box::new(io), read_buf).await;
+        return upgrade_handler(TakenConnection { io: Box::new(io), input: read_buf, response: held }).await;
     }
     io.io_mut().disable_timeouts();
     linger(io, &shutdown.close).await;

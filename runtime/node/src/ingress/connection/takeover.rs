@@ -1,12 +1,15 @@
 //! Lets a response reclassify its HTTP/1.1 connection as a subscriber connection, or take it over.
 
+use std::io::{self, IoSlice, Write};
+use std::pin::Pin;
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
 use parking_lot::{Mutex, MutexGuard};
 use prometheus_client::metrics::gauge::Gauge;
-use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// A connection, with or without TLS.
@@ -18,11 +21,19 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SubscriberResponse;
 
-/// Receives a connection, and any bytes that were read after the request.
-type TakeoverHandler = Box<dyn FnOnce(Box<dyn Duplex>, Bytes) -> BoxFuture<'static, ()> + Send>;
+/// A connection that no longer speaks HTTP.
+pub(crate) struct TakenConnection {
+    pub(crate) io: Box<dyn Duplex>,
+    /// The bytes that were read after the request.
+    pub(crate) input: Bytes,
+    /// The response to that request. The handler decides when to send it.
+    pub(crate) response: Vec<u8>,
+}
 
-/// The handler that takes over a connection after its response. Clones share the handler.
-#[derive(Clone, Default)]
+type TakeoverHandler = Box<dyn FnOnce(TakenConnection) -> BoxFuture<'static, ()> + Send>;
+
+/// The handler that takes over a response's connection. Clones share the handler.
+#[derive(Clone)]
 pub(crate) struct Takeover(Arc<Mutex<Option<TakeoverHandler>>>);
 
 impl Takeover {
@@ -39,7 +50,7 @@ impl Takeover {
 pub(crate) struct ConnectionSlot {
     /// The permit, and the gauge that counts the connection unless it belongs to a subscriber.
     permit: Mutex<(OwnedSemaphorePermit, Option<Gauge>)>,
-    takeover: Mutex<Takeover>,
+    takeover: Mutex<Option<Takeover>>,
 }
 
 impl ConnectionSlot {
@@ -57,7 +68,7 @@ impl ConnectionSlot {
         }
     }
 
-    pub(crate) fn takeover(&self) -> MutexGuard<'_, Takeover> {
+    pub(crate) fn takeover(&self) -> MutexGuard<'_, Option<Takeover>> {
         self.takeover.lock()
     }
 }
@@ -67,5 +78,60 @@ impl Drop for ConnectionSlot {
         if let Some(gauge) = &self.permit.get_mut().1 {
             gauge.dec();
         }
+    }
+}
+
+/// A connection that holds its output back once its slot has a takeover. HTTP ends with that response.
+pub(crate) struct HoldingIo<I> {
+    pub(crate) io: I,
+    pub(crate) held: Vec<u8>,
+    slot: Arc<ConnectionSlot>,
+}
+
+impl<I> HoldingIo<I> {
+    pub(crate) fn new(io: I, slot: Arc<ConnectionSlot>) -> HoldingIo<I> {
+        HoldingIo { io, held: Vec::new(), slot }
+    }
+}
+
+impl<I: AsyncRead + Unpin> AsyncRead for HoldingIo<I> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_read(cx, buffer)
+    }
+}
+
+impl<I: AsyncWrite + Unpin> AsyncWrite for HoldingIo<I> {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+        if self.slot.takeover().is_some() {
+            return Poll::Ready(self.held.write(bytes));
+        }
+        Pin::new(&mut self.io).poll_write(cx, bytes)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        slices: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        if self.slot.takeover().is_some() {
+            return Poll::Ready(self.held.write_vectored(slices));
+        }
+        Pin::new(&mut self.io).poll_write_vectored(cx, slices)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.io.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.io).poll_shutdown(cx)
     }
 }

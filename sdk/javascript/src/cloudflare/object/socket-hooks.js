@@ -33,12 +33,13 @@ export const socketIdOf = (invocation) => invocation.from.slice("socket ".length
 
 /**
  * Returns the headers that accept a socket. The Worker has authorized it, and a query must not construct the class.
+ * As on workerd, the client sees an open socket only once the object has it, so it misses nothing that it causes next.
  *
  * @param {Invocation} invocation
  */
 export function acceptHeaders(invocation) {
   const { protocol } = handshakeOf(invocation);
-  return [["shardloom-socket", "hooks"], ...(protocol ? [[PROTOCOL, protocol]] : [])];
+  return [["shardloom-socket", "hooks"], ["shardloom-handshake", "after-connect"], ...(protocol ? [[PROTOCOL, protocol]] : [])];
 }
 
 /** @type {(session: Session, invocation: Invocation) => Promise<void>} */

@@ -7,11 +7,12 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
+use shardloom_protocol::call::GuestReply;
 use shardloom_protocol::gateway::GatewayCaller;
 use tokio::time::Instant;
 use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 
-use super::socket;
+use super::socket::{self, Opening};
 use super::subscription::{StoredRequest, Subscription};
 use crate::ingress::calls::{CallTarget, respond};
 use crate::ingress::connection::takeover::{SubscriberResponse, Takeover};
@@ -67,6 +68,8 @@ pub(crate) async fn open(
     let Ok(first) = first.map(|message| message.track(&share)).transpose() else {
         return Problem::new(Code::Overloaded, "too many unread replies on this node").into_response();
     };
+    let waits_for_connect = query_response.result.as_ref().is_ok_and(GuestReply::delays_handshake);
+    let opening = if waits_for_connect { Opening::AfterConnect } else { Opening::Now(first) };
     let mut response = respond(&server, &workload, Ok(query_response), None, started);
     (*response.status_mut(), *response.body_mut()) = (StatusCode::SWITCHING_PROTOCOLS, Body::empty());
     let headers = response.headers_mut();
@@ -79,7 +82,7 @@ pub(crate) async fn open(
     if offered_protocols.iter().any(|protocol| protocol == SUBPROTOCOL) {
         headers.entry(header::SEC_WEBSOCKET_PROTOCOL).or_insert(HeaderValue::from_static(SUBPROTOCOL));
     }
-    let handler = move |io, buffered| socket::serve(io, buffered, subscription, first).boxed();
+    let handler = move |connection| socket::serve(connection, subscription, opening).boxed();
     response.extensions_mut().insert(Takeover::new(Box::new(handler)));
     response.extensions_mut().insert(SubscriberResponse);
     response

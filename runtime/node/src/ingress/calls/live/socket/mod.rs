@@ -38,7 +38,7 @@ use self::own_waker::with_own_waker;
 use self::reader::{FrameReader, Incoming, ReadEnd};
 use self::writer::FrameWriter;
 use super::subscription::{StoredRequest, Subscription, SubscriptionUpdate};
-use crate::ingress::connection::takeover::Duplex;
+use crate::ingress::connection::takeover::TakenConnection;
 use crate::objects::live::closed_sockets::notify_closed;
 use crate::server::NodeServer;
 
@@ -62,14 +62,17 @@ impl Drop for OpenSocketGuard {
     }
 }
 
-/// Serves a WebSocket until it closes. `buffered_bytes` holds the bytes read after the upgrade request, and
-/// `first` is the reply to that request.
-pub(crate) async fn serve(
-    io: Box<dyn Duplex>,
-    buffered_bytes: Bytes,
-    mut subscription: Subscription,
-    first: Option<Message>,
-) {
+/// When the client gets the response that completes its handshake.
+pub(crate) enum Opening {
+    /// At once, followed by the reply to the opening query.
+    Now(Option<Message>),
+    /// With the result of the connect hook, or with the first ping if the hook takes longer.
+    AfterConnect,
+}
+
+/// Serves a WebSocket until it closes.
+pub(crate) async fn serve(connection: TakenConnection, mut subscription: Subscription, opening: Opening) {
+    let TakenConnection { io, input: buffered_bytes, response } = connection;
     let request = Arc::clone(&subscription.request);
     let socket = subscription.select_socket();
     request.server.subscriptions.sockets().insert(socket);
@@ -79,7 +82,7 @@ pub(crate) async fn serve(
     let input = Cursor::new(buffered_bytes.to_vec()).chain(read_half);
     drop(buffered_bytes);
     let mut reader = FrameReader::new(input, subscription.message_budget());
-    let mut writer = FrameWriter::new(write_half);
+    let mut writer = FrameWriter::new(write_half, response);
     let ((queue, messages), (reply_sender, replies)) =
         (mpsc::channel(QUEUED_BYTES_MAX / MESSAGE_BYTES_MIN), mpsc::channel(1));
     let stop_calls = CancellationToken::new();
@@ -101,7 +104,7 @@ pub(crate) async fn serve(
         let outbox = Outbox::new(replies, pings, read_end);
         let reason = tokio::select! {
             reason = write_messages(
-                &mut writer, subscription, socket, first, outbox, stop_calls, &close_frame,
+                &mut writer, subscription, socket, opening, outbox, stop_calls, &close_frame,
             ) => reason.ok().flatten(),
             // The writer is stuck, because the client does not read.
             () = read => None,
@@ -162,7 +165,7 @@ async fn write_messages(
     writer: &mut FrameWriter<impl AsyncWrite + Unpin>,
     subscription: Subscription,
     socket: SocketId,
-    first: Option<Message>,
+    opening: Opening,
     mut outbox: Outbox,
     stop_calls: CancellationToken,
     close_frame: &OnceLock<CloseFrame>,
@@ -170,7 +173,9 @@ async fn write_messages(
     // No frame may overtake the reply to the connect hook.
     let (mut awaits_connect_reply, mut has_connected) = (subscription.has_hooks, false);
     let mut updates = pin!(subscription.into_updates());
-    writer.send(first).await?;
+    if let Opening::Now(first) = opening {
+        writer.send(first).await?;
+    }
     let reason = loop {
         tokio::select! {
             biased;

@@ -1,6 +1,6 @@
 //! Writes WebSocket frames. An idle writer holds no buffer.
 
-use std::io;
+use std::{io, mem};
 
 use bytes::Bytes;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
@@ -17,15 +17,19 @@ const COPIED_BYTES_MAX: usize = 4 << 10;
 const HEADER_BYTES_MAX: usize = 10;
 
 /// The sending side of a connection. Dropping one of its futures can leave a partial frame.
-pub(super) struct FrameWriter<W>(W);
+pub(super) struct FrameWriter<W> {
+    io: W,
+    /// The response to the handshake, until the first write sends it.
+    response: Vec<u8>,
+}
 
 impl<W: AsyncWrite + Unpin> FrameWriter<W> {
-    pub(super) fn new(io: W) -> FrameWriter<W> {
-        FrameWriter(io)
+    pub(super) fn new(io: W, response: Vec<u8>) -> FrameWriter<W> {
+        FrameWriter { io, response }
     }
 
     pub(super) async fn send(&mut self, messages: impl IntoIterator<Item = Message>) -> io::Result<()> {
-        let mut buffer = Vec::new();
+        let mut buffer = mem::take(&mut self.response);
         for Message { is_binary, data } in messages {
             buffer.reserve(HEADER_BYTES_MAX + data.len().min(COPIED_BYTES_MAX));
             write_header(
@@ -37,12 +41,12 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
                 buffer.extend_from_slice(&data);
             } else {
                 let mut frames = bytes::Buf::chain(&buffer[..], &data[..]);
-                self.0.write_all_buf(&mut frames).await?;
+                self.io.write_all_buf(&mut frames).await?;
                 buffer.clear();
             }
         }
-        self.0.write_all(&buffer).await?;
-        self.0.flush().await
+        self.io.write_all(&buffer).await?;
+        self.io.flush().await
     }
 
     pub(super) async fn ping(&mut self) -> io::Result<()> {
@@ -58,15 +62,15 @@ impl<W: AsyncWrite + Unpin> FrameWriter<W> {
     }
 
     pub(super) async fn shut_down(&mut self) -> io::Result<()> {
-        self.0.shutdown().await
+        self.io.shutdown().await
     }
 
     async fn send_control(&mut self, control: Control, payload: Bytes) -> io::Result<()> {
-        let mut frame = Vec::new();
+        let mut frame = mem::take(&mut self.response);
         write_header(&mut frame, OpCode::Control(control), &payload)?;
         frame.extend_from_slice(&payload);
-        self.0.write_all(&frame).await?;
-        self.0.flush().await
+        self.io.write_all(&frame).await?;
+        self.io.flush().await
     }
 }
 
