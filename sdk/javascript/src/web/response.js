@@ -88,10 +88,10 @@ export class Response {
       return;
     }
     const given = toDictionary(init);
-    if (workerd !== undefined && given.webSocket) return workerd.upgradeResponse(given);
     const { headers, status } = given;
     const statusText = #details in given ? given.#details.statusText : given.statusText;
     this.#pairs = headers === undefined ? [] : pairsOfInit(headers);
+    if (workerd !== undefined && given.webSocket) return workerd.upgradeResponse({ status, headers: this.#pairs, webSocket: given.webSocket });
     if (status !== undefined && status !== 200) this.#status = statusOf(status);
     if (statusText === "OK") this.#details = OK_DETAILS;
     else if (statusText !== undefined) this.#details = { ...DEFAULT_DETAILS, statusText: statusTextOf(statusText) };

@@ -2,7 +2,7 @@
 
 import { DurableObject } from "cloudflare:workers";
 
-/* global scheduler, WebSocketPair, WebSocketRequestResponsePair */
+/* global WebSocketPair, WebSocketRequestResponsePair */
 
 export class Room extends DurableObject {
   async fetch({ url, headers }) {
