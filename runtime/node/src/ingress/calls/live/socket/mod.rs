@@ -52,6 +52,9 @@ const MESSAGE_BYTES_MIN: usize = 128;
 const CALL_GRACE: Duration = Duration::from_secs(5);
 /// Time allowed for the closing handshake, in which the client may still be sending a large message.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Time between a delayed handshake and the frames that are already waiting. If one read has both, Node.js'
+/// `ws` emits the frames before code that awaits `open` resumes, and TinyBase then skips a synchronization.
+const FIRST_FRAME_DELAY: Duration = Duration::from_millis(10);
 
 /// Keeps a socket registered as open until dropped.
 struct OpenSocketGuard(Arc<NodeServer>, SocketId);
@@ -173,6 +176,7 @@ async fn write_messages(
     // No frame may overtake the reply to the connect hook.
     let (mut awaits_connect_reply, mut has_connected) = (subscription.has_hooks, false);
     let mut updates = pin!(subscription.into_updates());
+    let mut delays_handshake = matches!(opening, Opening::AfterConnect);
     if let Opening::Now(first) = opening {
         writer.send(first).await?;
     }
@@ -184,6 +188,10 @@ async fn write_messages(
                 Output::Ping => writer.ping().await?,
                 Output::Reply(Ok(reply)) => {
                     awaits_connect_reply = false;
+                    if std::mem::take(&mut delays_handshake) {
+                        writer.send(None).await?;
+                        Box::pin(sleep(FIRST_FRAME_DELAY)).await;
+                    }
                     writer.send(reply).await?;
                 }
                 Output::Reply(Err(reason)) => return Ok(Some(reason)),
