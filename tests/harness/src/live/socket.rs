@@ -22,7 +22,15 @@ impl Socket {
     /// Opens a socket to any path, with one additional header.
     pub fn open_path(node: SocketAddr, path: &str, (name, value): (&str, &str)) -> Result<Self> {
         let address = format!("ws://{node}{path}");
-        let request = ClientRequestBuilder::new(address.parse()?).with_header(name, value);
+        Self::handshake(node, ClientRequestBuilder::new(address.parse()?).with_header(name, value))
+    }
+
+    /// Opens a socket to the gateway that serves `host`.
+    pub fn open_at_host(node: SocketAddr, host: &str, path: &str) -> Result<Self> {
+        Self::handshake(node, ClientRequestBuilder::new(format!("ws://{host}{path}").parse()?))
+    }
+
+    fn handshake(node: SocketAddr, request: ClientRequestBuilder) -> Result<Self> {
         let stream = connect(node)?;
         stream.set_read_timeout(Some(REPLY_TIMEOUT))?;
         let (socket, _) = tungstenite::client(request, stream).map_err(|error| anyhow!("{error}"))?;

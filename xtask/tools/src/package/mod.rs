@@ -13,6 +13,7 @@ mod image;
 mod notices;
 mod tarball;
 mod training;
+mod worker_training;
 
 use std::fs;
 use std::path::PathBuf;

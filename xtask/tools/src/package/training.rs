@@ -20,6 +20,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use xtask::{guests, wasm_target};
 
+use super::worker_training;
+
 /// The arguments of each `shardloom bench` run.
 const LOADS: [&str; 9] = [
     "counter --clients 1 --method add --body 1",
@@ -74,6 +76,7 @@ pub(super) fn run(binary: &Path) -> Result<()> {
     let calls = call_by_http2(cluster.node(0).addresses.http);
     let call_result = runtime.block_on(async { timeout(STREAMS_TIMEOUT, calls).await });
     call_result.context("the calls by HTTP/2 were not answered in time")??;
+    worker_training::run(&cluster)?;
 
     // Exercise handovers, a start from disk, and shard copies.
     cluster.terminate(1)?;
