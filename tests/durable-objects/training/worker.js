@@ -1,4 +1,4 @@
-// The Worker that `cargo xtask package` loads to train the binary. It is not a benchmark program, which would flatter the benchmark.
+// The Worker that trains the packaged binary. It is separate from the benchmarks, so that training does not bias them.
 
 /* global WebSocketPair */
 

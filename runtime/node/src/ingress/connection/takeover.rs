@@ -21,7 +21,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SubscriberResponse;
 
-/// A connection that no longer speaks HTTP.
+/// An upgraded connection, as its takeover handler receives it.
 pub(crate) struct TakenConnection {
     pub(crate) io: Box<dyn Duplex>,
     /// The bytes that were read after the request.
@@ -81,7 +81,7 @@ impl Drop for ConnectionSlot {
     }
 }
 
-/// A connection that holds its output back once its slot has a takeover. HTTP ends with that response.
+/// A connection that buffers the upgrade response instead of sending it, once its slot has a takeover.
 pub(crate) struct HoldingIo<I> {
     pub(crate) io: I,
     pub(crate) held: Vec<u8>,

@@ -33,7 +33,7 @@ export const socketIdOf = (invocation) => invocation.from.slice("socket ".length
 
 /**
  * Returns the headers that accept a socket. The Worker has authorized it, and a query must not construct the class.
- * As on workerd, the client sees an open socket only once the object has it, so it misses nothing that it causes next.
+ * As on workerd, the handshake waits until the object has accepted the socket, so that an open socket misses no broadcast.
  *
  * @param {Invocation} invocation
  */
