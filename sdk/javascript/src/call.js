@@ -201,13 +201,14 @@ export class Call {
    *
    * @template T
    * @param {Promise<T>} operation
+   * @param {() => void} [onSettled] Runs just before the result settles. If it throws, the result has that error.
    * @returns {Promise<T>}
    */
-  wait(operation) {
+  wait(operation, onSettled) {
     this.#pending++;
     return operation.then(
-      (value) => this.#deliver(value, false),
-      (error) => this.#deliver(error, true),
+      (value) => this.#deliver(value, false, onSettled, this.hasEnded),
+      (error) => this.#deliver(error, true, onSettled, this.hasEnded),
     );
   }
 
@@ -217,14 +218,16 @@ export class Call {
    * @template T
    * @param {T} outcome
    * @param {boolean} hasFailed
-   * @param {boolean} [isHousekeepingDone]
+   * @param {(() => void) | undefined} onSettled
+   * @param {boolean} isHousekeepingDone
    * @returns {T | Promise<T>}
    */
-  #deliver(outcome, hasFailed, isHousekeepingDone = this.hasEnded) {
+  #deliver(outcome, hasFailed, onSettled, isHousekeepingDone) {
     if (!hasFailed) this.noteWait();
     const busy = isHousekeepingDone ? undefined : runHousekeeping();
-    if (busy !== undefined) return busy.then(() => this.#deliver(outcome, hasFailed, true));
+    if (busy !== undefined) return busy.then(() => this.#deliver(outcome, hasFailed, onSettled, true));
     if (!this.#complete()) return new Promise(() => {});
+    onSettled?.();
     if (hasFailed) throw outcome;
     return outcome;
   }

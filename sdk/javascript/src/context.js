@@ -28,6 +28,6 @@ export const context = { current: {}, isHousekeeping: false };
 
 /** Returns the call of the running code. The code of a call in a series has joined the latest call of that series. */
 export function owningCall() {
-  const { call } = context.current;
-  return call?.series?.latest ?? call;
+  const call = context.current.call;
+  return call === undefined || call.series === undefined ? call : call.series.latest;
 }

@@ -38,30 +38,26 @@ export function callObject(request) {
   request.signal?.throwIfAborted();
   const queue = RequestQueue.of(call);
   if (!queue.isFull) return send(call, queue, request);
-  const waiting = queue.enqueue(request.signal, () => send(call, queue, request));
+  const waiting = queue.enqueue(request.signal, async () => send(call, queue, request));
   queue.unanswered.add(waiting);
   return waiting.finally(() => queue.unanswered.delete(waiting));
 }
 
 /** @type {(call: import("./call.js").Call, queue: RequestQueue, request: InnerCall) => Promise<Uint8Array>} */
-async function send(call, queue, { workload, key, method, subject, options, body, signal }) {
-  const sending = host.invoke(workload, key, method, subject, options, body);
+function send(call, queue, request) {
+  const sending = host.invoke(request.workload, request.key, request.method, request.subject, request.options, request.body);
+  const signal = request.signal;
   const cancel = signal && (() => sending.cancel?.());
   if (cancel) signal.addEventListener("abort", cancel);
   queue.begin();
   queue.unanswered.add(sending);
-  try {
-    const reply = await call.wait(sending);
-    // The reply can arrive before the cancellation takes effect.
-    signal?.throwIfAborted();
-    return reply;
-  } catch (error) {
+  return call.wait(sending, () => {
     call.noteWait();
-    signal?.throwIfAborted();
-    throw error;
-  } finally {
-    if (cancel) signal.removeEventListener("abort", cancel);
     queue.unanswered.delete(sending);
     queue.end();
-  }
+    if (cancel === undefined) return;
+    signal?.removeEventListener("abort", cancel);
+    // The reply can arrive before the cancellation takes effect.
+    signal?.throwIfAborted();
+  });
 }

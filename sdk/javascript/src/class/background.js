@@ -5,7 +5,7 @@ import { controlClocks, elapsed } from "../clock.js";
 import { log } from "../log.js";
 import { RequestQueue } from "../request-queue.js";
 import * as timers from "../timers.js";
-import { pendingTimeouts, setTimeout } from "../web/timeouts.js";
+import { hasActiveTimeouts, pendingTimeouts, setTimeout } from "../web/timeouts.js";
 import { WAKE } from "./definition.js";
 
 /** @typedef {import("../web/timeouts.js").Timeout} Timeout */
@@ -50,11 +50,12 @@ export class Background {
     const call = this.#series.join();
     if (isFirst && this.#hasLostTimeouts()) await object.onReset?.();
     const running = work();
-    if (running instanceof Promise) this.#arm();
+    if (this.#parked.size > 0 && running instanceof Promise) this.#arm();
     const result = await running;
     if (!isIdle()) await whenIdle();
     if (RequestQueue.isBusy(call)) await this.#finishWork(call);
-    else this.#park(call);
+    else if (hasActiveTimeouts() || this.#wakeAt !== undefined) this.#park(call);
+    else return result;
     if (this.#parked.size > TIMEOUTS_MAX) throw new RangeError(`an object can have ${TIMEOUTS_MAX} pending timeouts: clear those that it does not need, or use timers`);
     this.#setTimer();
     return result;

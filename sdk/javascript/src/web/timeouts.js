@@ -28,6 +28,9 @@ let lastId = 0;
  */
 export const pendingTimeouts = (call) => queues.get(call)?.sorted().filter((timeout) => timeout.hasRef() && !timeout.isDeadline) ?? [];
 
+/** Whether the instance has any timeout that can still fire, including parked ones. */
+export const hasActiveTimeouts = () => active.size > 0;
+
 function ownerOfNewTimeout() {
   // Housekeeping can resolve a promise that a running call awaits.
   const isHousekeeping = context.isHousekeeping && (owningCall()?.hasEnded ?? true);
