@@ -21,8 +21,10 @@ const MODULES: [(&str, &str, &str); 2] =
     [("shardloom-engine", "release", "quickjs.bin"), ("shardloom-engine-linker", "small", "linker.bin")];
 
 /// The crate brings its own headers, and selects dispatch by `switch`, which is faster in WebAssembly.
+/// Comparisons are predicted better than the indirect jump of a table, and most loops are too short to unroll.
 const C_FLAGS: &str = "-target wasm32-wasi -nostdlibinc -mcpu=generic+simd128 -g0 -w -fno-stack-protector \
-                       -fno-sanitize=undefined -ffunction-sections -fdata-sections";
+                       -fno-sanitize=undefined -ffunction-sections -fdata-sections -fno-jump-tables \
+                       -fno-unroll-loops -fno-vectorize -fno-slp-vectorize";
 
 /// Build the JavaScript engine from QuickJS in the rquickjs-sys crate.
 #[derive(Args)]
@@ -36,7 +38,7 @@ impl Engine {
     pub(crate) fn run(self) -> Result<()> {
         patch_quickjs()?;
         for (package, profile, file) in MODULES {
-            run(cargo("build", "-O3")?.args(["--package", package, "--profile", profile]))?;
+            run(cargo("build", "-O2")?.args(["--package", package, "--profile", profile]))?;
             let name = format!("{}.wasm", package.replace('-', "_"));
             let module = fs::read(target_directory().join(TARGET).join(profile).join(name))?;
             let path = repository().join(OUTPUTS).join(file);
