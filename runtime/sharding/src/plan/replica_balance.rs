@@ -1,5 +1,7 @@
 //! Moves replicas from nodes that hold more than their share to nodes that hold less.
 
+use std::collections::BTreeSet;
+
 use super::draft::Draft;
 use super::load_table::BalancePass;
 use super::peers::Peer;
@@ -55,7 +57,7 @@ pub(super) fn balance_replicas(draft: &mut Draft<'_>, target_replicas: usize, th
     let sets = ReplicaSets::new(draft, target_replicas);
     let placed = draft.edited().into_iter().filter(|shard| draft.new_replica_count(*shard) > 0);
     let bundles = sets.bundles(draft, placed);
-    let mut balancer = ReplicaBalancer { draft, sets, bundles };
+    let mut balancer = ReplicaBalancer { draft, sets, bundles, donors: BTreeSet::new() };
     balancer.run_rounds(&[MovableReplicas::Placed]);
 
     let draft = &*balancer.draft;
@@ -71,6 +73,8 @@ struct ReplicaBalancer<'d, 'a> {
     draft: &'d mut Draft<'a>,
     sets: ReplicaSets<'a>,
     bundles: Vec<Bundle>,
+    /// The peers that this plan takes stored replicas from.
+    donors: BTreeSet<Peer>,
 }
 
 impl ReplicaBalancer<'_, '_> {
@@ -132,6 +136,8 @@ impl ReplicaBalancer<'_, '_> {
         {
             return None;
         }
+        // Refilling a donor copies two bundles, where a few shards may be enough.
+        let spares_donors = pass == BalancePass::Shed && part == BundlePart::Whole && bundle.shards.len() > 1;
         let mut best_candidate: Option<((bool, f64, f64), Peer, Peer)> = None;
         for from in set.iter().copied() {
             let is_movable = scope != MovableReplicas::Placed || !draft.committed(shard).has(from);
@@ -140,6 +146,7 @@ impl ReplicaBalancer<'_, '_> {
             }
             let is_allowed = |to: Peer| {
                 loads.may_move(pass, from, to, weight)
+                    && !(spares_donors && self.donors.contains(&to))
                     && !peers.shares_node(to, set)
                     && peers.keeps_owner(set, from, to)
                     && spread::gain(peers, set, from, to) >= 0
@@ -192,6 +199,9 @@ impl ReplicaBalancer<'_, '_> {
             is_allowed
         });
         let Some(first) = moved.first() else { return false };
+        if draft.committed(*first).has(from) {
+            self.donors.insert(from);
+        }
         self.sets.record_move(&moved, draft.read(*first));
         self.bundles[index] = self.sets.bundle(moved);
         if !unmoved.is_empty() {
