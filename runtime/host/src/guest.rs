@@ -131,19 +131,14 @@ impl Guest {
     }
 
     /// Classifies the error that stopped this guest. A limit that was hit before the error takes precedence.
-    pub(crate) fn stop_reason(
-        &self,
-        error: &wasmtime::Error,
-        stack_bytes: u64,
-        reply_bytes: u64,
-    ) -> StopReason {
+    pub(crate) fn stop_reason(&self, error: &wasmtime::Error, stack_bytes: u64) -> StopReason {
         if let Some(kind) = self.time_limiter.expired() {
             return StopReason::Timeout(kind);
         }
         if let Some(error) = error.downcast_ref::<StateError>() {
             return StopReason::Host(format!("the shard's state cannot be read: {error}"));
         }
-        match (StopReason::from_error(error, stack_bytes, reply_bytes), self.limiter.hit()) {
+        match (StopReason::from_error(error, stack_bytes), self.limiter.hit()) {
             // If a guest traps after a denied allocation, report the memory limit as the cause.
             (StopReason::Trap(_) | StopReason::Host(_), Some(hit)) => StopReason::Limit(hit),
             (reason, _) => reason,

@@ -258,14 +258,12 @@ impl HandlerInstance {
                 stack_bytes: handler.stack_bytes,
                 dead: false,
             }),
-            Err(error) => {
-                Err(match store.data().stop_reason(&error, handler.stack_bytes, limits.reply_bytes) {
-                    StopReason::Timeout(kind) => InstantiateError::Timeout(kind),
-                    StopReason::Limit(hit) => InstantiateError::Limit(hit),
-                    StopReason::Trap(trap) => InstantiateError::Trap(trap),
-                    StopReason::Host(text) => InstantiateError::Host(text),
-                })
-            }
+            Err(error) => Err(match store.data().stop_reason(&error, handler.stack_bytes) {
+                StopReason::Timeout(kind) => InstantiateError::Timeout(kind),
+                StopReason::Limit(hit) => InstantiateError::Limit(hit),
+                StopReason::Trap(trap) => InstantiateError::Trap(trap),
+                StopReason::Host(text) => InstantiateError::Host(text),
+            }),
         }
     }
 
@@ -415,7 +413,7 @@ impl HandlerInstance {
             Ok(Ok(GuestOutcome { result, usable })) => (result, usable),
             Ok(Err(error)) => {
                 let guest = self.store.data();
-                (Err(guest.stop_reason(&error, self.stack_bytes, reply_limits.reply_bytes).into()), false)
+                (Err(guest.stop_reason(&error, self.stack_bytes).into()), false)
             }
         };
         if !matches!(self.exports, HandlerExports::Http(_))

@@ -28,8 +28,10 @@ pub enum LimitHit {
     Tables(u32),
     /// Bytes of stack.
     Stack(u64),
-    /// Bytes passed to the host in one call, mainly the reply.
+    /// Bytes of the reply.
     Reply(u64),
+    /// The size of a reply or of an import's arguments, which wasmtime rejects before the host sees which it is.
+    Transfer,
     /// Number of reply headers.
     ReplyHeaders(u32),
     /// Total bytes of reply headers.
@@ -57,8 +59,8 @@ pub(crate) enum StopReason {
 
 impl StopReason {
     /// Derives the reason from the error alone. The caller must also check whether the guest hit a limit
-    /// before the error, and supplies the values of the limits.
-    pub(crate) fn from_error(error: &wasmtime::Error, stack_bytes: u64, hostcall_bytes: u64) -> StopReason {
+    /// before the error, and supplies the size of the stack.
+    pub(crate) fn from_error(error: &wasmtime::Error, stack_bytes: u64) -> StopReason {
         let trap = error.downcast_ref::<Trap>();
         if trap == Some(&Trap::StackOverflow) {
             return StopReason::Limit(LimitHit::Stack(stack_bytes));
@@ -69,7 +71,7 @@ impl StopReason {
         }
         // wasmtime has no type for this error. A test fails if its text changes.
         if error.root_cause().to_string().contains("fuel allocated for hostcalls") {
-            return StopReason::Limit(LimitHit::Reply(hostcall_bytes));
+            return StopReason::Limit(LimitHit::Transfer);
         }
         match (trap, error.downcast_ref::<WasmBacktrace>()) {
             (None, None) => StopReason::Host(truncate(format!("{error:#}"))),
@@ -93,6 +95,9 @@ impl fmt::Display for LimitHit {
             LimitHit::Tables(elements) => write!(f, "tables ({elements} elements)"),
             LimitHit::Stack(bytes) => write!(f, "stack ({bytes} bytes)"),
             LimitHit::Reply(bytes) => write!(f, "reply ({bytes} bytes)"),
+            LimitHit::Transfer => {
+                write!(f, "data passed to the node at once (the larger of reply_bytes and batch_bytes)")
+            }
             LimitHit::ReplyHeaders(count) => write!(f, "reply headers ({count})"),
             LimitHit::ReplyHeaderBytes(bytes) => write!(f, "reply headers ({bytes} bytes)"),
         }

@@ -111,7 +111,7 @@ impl HandlerInstance {
             Some(Ok(result)) => result,
             Some(Err(error)) => {
                 let guest = self.store.data();
-                let reason = guest.stop_reason(&error, self.stack_bytes, self.reply_limits.reply_bytes);
+                let reason = guest.stop_reason(&error, self.stack_bytes);
                 Err(CallError::from(reason).into())
             }
         }

@@ -105,7 +105,7 @@ impl SqlSession {
         }
         result.map_err(|error| match time_limiter.expired() {
             Some(kind) => CallError::Timeout(kind),
-            None => StopReason::from_error(&error, self.engine.stack_bytes, self.limits.reply_bytes).into(),
+            None => StopReason::from_error(&error, self.engine.stack_bytes).into(),
         })
     }
 

@@ -125,7 +125,7 @@ async fn enforces_reply_size_limit() {
     let far_over = (40 * MIB).to_string();
     assert_eq!(
         call_fatal(relaxed_limits(), "big-reply", &far_over).await,
-        CallError::Limit(LimitHit::Reply(8 * MIB))
+        CallError::Limit(LimitHit::Transfer)
     );
     let fixture = Fixture::new();
     let mut instance = fixture.instance("faulty").await;
