@@ -106,6 +106,14 @@ test("forms are exchanged with Node.js as multipart", async () => {
   await assert.rejects(cut.formData(), /the closing boundary is missing/);
 });
 
+test("a binary multipart body may have a preamble", async () => {
+  for (const preamble of ["", "\r\n", "--a\r\n", "text\r\n"]) {
+    const body = Buffer.from(`${preamble}--b\r\nContent-Disposition: form-data; name="f"; filename="f"\r\n\r\n\xff\r\n--b--`, "latin1");
+    const form = await new OwnResponse(body, { headers: { "content-type": "multipart/form-data; boundary=b" } }).formData();
+    assert.deepEqual([...(await form.get("f").bytes())], [0xff]);
+  }
+});
+
 test("multipart names may have backslashes or a character set", async () => {
   async function namesOf(parameters) {
     const body = `--b\r\nContent-Disposition: form-data; ${parameters}\r\n\r\nvalue\r\n--b--`;

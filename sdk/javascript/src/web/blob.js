@@ -17,6 +17,13 @@ import { CLONE, defineInterface, expectArguments, isObject, toDictionary, toEnum
 export let bytesOfBlob;
 
 /**
+ * Creates a file that shares its bytes with a multipart body, so that an upload is in memory once.
+ *
+ * @type {(content: string | Uint8Array, name: string, type: string) => File}
+ */
+export let fileOfPart;
+
+/**
  * Creates the blob of a body. Unlike the constructor, this does not convert the type to lower case.
  *
  * @type {(content: string | Uint8Array, type: string) => Blob}
@@ -30,6 +37,11 @@ export class Blob {
 
   static {
     bytesOfBlob = (blob) => blob.#bytes;
+    fileOfPart = (content, name, type) => {
+      const file = new File([], name, { type });
+      file.#bytes = typeof content === "string" ? encode(content) : content;
+      return file;
+    };
     blobOfBody = (content, type) => {
       const blob = new Blob([content]);
       blob.#type = type;

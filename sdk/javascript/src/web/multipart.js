@@ -4,7 +4,7 @@
 import { decode, encode } from "#engine";
 
 import { concatenated } from "../chunks.js";
-import { File, bytesOfBlob } from "./blob.js";
+import { bytesOfBlob, fileOfPart } from "./blob.js";
 import { decodeLossy } from "./decode-text.js";
 import { workerd } from "./dialect.js";
 import { entriesOf, formOfEntries } from "./form.js";
@@ -56,7 +56,7 @@ export function decodeMultipart(body, contentType) {
   // The first piece is the preamble. A delimiter at the very start has no line break.
   const delimiter = `\r\n--${boundary}`;
   const text = body.length <= TEXT_BYTES_MAX ? decode(body) : undefined;
-  const pieces = text === undefined ? split(concatenated([CRLF, body]), encode(delimiter)) : `\r\n${text}`.split(delimiter);
+  const pieces = text === undefined ? split(body, encode(delimiter)) : `\r\n${text}`.split(delimiter);
   /** @type {Entry[]} */
   const entries = [];
   for (let index = 1, piece; (piece = pieces[index]) !== undefined; index++) {
@@ -91,7 +91,7 @@ function entryOf(head, content) {
   const [name, filename] = ["name", "filename"].map((key) => nameOf(parameters, key));
   if (name === undefined) throw malformed("a part has no name");
   const type = /^content-type:(.*)/im.exec(head)?.[1]?.trim() ?? (workerd ? "" : "text/plain");
-  return [name, filename === undefined ? textOf(content) : new File([content], filename, { type })];
+  return [name, filename === undefined ? textOf(content) : fileOfPart(content, filename, type)];
 }
 
 /**
@@ -131,8 +131,11 @@ function parametersOf(header) {
  * @param {Uint8Array} delimiter
  */
 function split(bytes, delimiter) {
-  const pieces = [];
-  let start = 0;
+  const opening = delimiter.subarray(CRLF.length);
+  const hasPreamble = find(bytes.subarray(0, opening.length), opening, 0) < 0;
+  /** @type {Uint8Array[]} */
+  const pieces = hasPreamble ? [] : [new Uint8Array()];
+  let start = hasPreamble ? 0 : opening.length;
   for (let end; (end = find(bytes, delimiter, start)) >= 0; start = end + delimiter.length) pieces.push(bytes.subarray(start, end));
   pieces.push(bytes.subarray(start));
   return pieces;
