@@ -179,7 +179,10 @@ export class Call {
     this.isStrict = false;
     const [place] = this.freshTimeouts?.values() ?? [];
     if (place === undefined) return;
-    throw new Error(`the timeout at ${place} would never run, because its call has ended: await it, clear it, use a timer, or give the class the setting background`);
+    throw new Error(
+      `the timeout at ${place} would never run, because its call has ended: await it or clear it. ` +
+        "To continue after the reply, use waitUntil in an HTTP handler, and a timer or the setting background in a class",
+    );
   }
 
   /** Lets the pending continuations run, and throws the first error that none of them has handled. */
