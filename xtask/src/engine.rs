@@ -21,7 +21,7 @@ const MODULES: [(&str, &str, &str); 2] =
     [("shardloom-engine", "release", "quickjs.bin"), ("shardloom-engine-linker", "small", "linker.bin")];
 
 /// The crate brings its own headers, and selects dispatch by `switch`, which is faster in WebAssembly.
-/// Comparisons are predicted better than the indirect jump of a table, and most loops are too short to unroll.
+/// Comparisons are predicted better than jump tables, and most loops are too short to unroll.
 const C_FLAGS: &str = "-target wasm32-wasi -nostdlibinc -mcpu=generic+simd128 -g0 -w -fno-stack-protector \
                        -fno-sanitize=undefined -ffunction-sections -fdata-sections -fno-jump-tables \
                        -fno-unroll-loops -fno-vectorize -fno-slp-vectorize";

@@ -30,7 +30,7 @@ pub enum LimitHit {
     Stack(u64),
     /// Bytes of the reply.
     Reply(u64),
-    /// The size of a reply or of an import's arguments, which wasmtime rejects before the host sees which it is.
+    /// The size of a reply or of an import's arguments. wasmtime does not report which.
     Transfer,
     /// Number of reply headers.
     ReplyHeaders(u32),
