@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { it } from "node:test";
 
 import { call, Durable } from "@shardloom/guest";
+import * as messages from "@shardloom/guest/messages";
 
 import { world } from "../testing/world.js";
 
@@ -56,4 +57,25 @@ it("strict can only be true", async () => {
     };
   assert.equal(await world.object(classWith(true), "k").one(), 1);
   await assert.rejects(async () => world.object(classWith(false), "k").one(), /every class is strict/);
+});
+
+it("an integer that would be rounded is rejected in a message and in a query's result", async () => {
+  const rounded = /the integer 9007199254740993 would become 9007199254740992/;
+  class Ledger extends Durable {
+    @call relay(text) {
+      messages.send("b", "note", text);
+    }
+    @call note(id) {
+      this.state.set("id", id);
+    }
+    @call lookUp() {
+      return this.query("other", "k").id();
+    }
+  }
+  world.reset();
+  const ledger = world.object(Ledger, "a");
+  await ledger.relay("[9007199254740993]");
+  assert.match((await world.deliver())[0].val, rounded);
+  world.answersOf("other", "k", "id", "9007199254740993");
+  await assert.rejects(ledger.lookUp(), rounded);
 });

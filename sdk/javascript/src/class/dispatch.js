@@ -6,7 +6,7 @@ import { owningCall } from "../context.js";
 import { fail } from "../fail.js";
 import { Failed, Invalid } from "../failure.js";
 import { TIMEOUTS_HEADER, WAKE, checkFields } from "./definition.js";
-import { expectExactIntegers, frameContent, parseArguments, stringify } from "./encoding.js";
+import { frameContent, parseArguments, stringify } from "./encoding.js";
 import { Background, socketsOf } from "./features.js";
 import { Invocation } from "./invocation.js";
 import { watchFields } from "./lost-fields.js";
@@ -171,14 +171,10 @@ function invoke(session, invocation, method, values) {
  * @returns {unknown[]}
  */
 function argumentsOf(invocation, isQuery) {
-  const { from, request } = invocation;
+  const { request } = invocation;
   const isInUrl = request.body.length === 0;
   if (isInUrl && (!isQuery || invocation.search === "")) return [];
-  const text = isInUrl ? (invocation.params.args ?? "") : decode(request.body);
-  const values = parseArguments(text);
-  // A timer or a message has been accepted already, and has no caller that could correct it.
-  if (from === "" || (!from.startsWith("timer") && !from.startsWith("message"))) expectExactIntegers(text ?? "");
-  return values;
+  return parseArguments(isInUrl ? (invocation.params.args ?? "") : decode(request.body));
 }
 
 /**

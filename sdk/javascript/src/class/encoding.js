@@ -74,6 +74,7 @@ export function parseArguments(text) {
     if (text.trim() === "") return [];
     throw new Invalid(`the arguments must be a JSON array, such as ["text", 1]: ${/** @type {Error} */ (error).message}`);
   }
+  expectExactIntegers(text);
   return Array.isArray(value) ? value : [value];
 }
 
@@ -82,7 +83,7 @@ export function parseArguments(text) {
  *
  * @param {string} text Valid JSON.
  */
-export function expectExactIntegers(text) {
+function expectExactIntegers(text) {
   if (text.length < 16 || !LONG_DIGITS.test(text)) return;
   for (const [literal] of text.matchAll(LITERAL)) {
     if (literal.length < 16 || !/^-?\d+$/.test(literal) || String(Number(literal)) === literal) continue;
@@ -97,7 +98,11 @@ export function expectExactIntegers(text) {
  * @returns {unknown}
  */
 export function parseOptional(bytes) {
-  return bytes.length === 0 ? undefined : JSON.parse(decode(bytes) ?? "");
+  if (bytes.length === 0) return undefined;
+  const text = decode(bytes) ?? "";
+  const value = JSON.parse(text);
+  expectExactIntegers(text);
+  return value;
 }
 
 /**
