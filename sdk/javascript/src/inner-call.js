@@ -4,6 +4,8 @@
 
 import * as host from "shardloom:shard/objects@0.1.0";
 
+import { encode } from "#engine";
+
 import { currentCall } from "./call.js";
 import { RequestQueue } from "./request-queue.js";
 import { expectCall } from "./starting.js";
@@ -21,6 +23,11 @@ export { decode } from "#engine";
  * @property {AbortSignal | undefined} [signal] Ends the wait. A call that has started may still commit.
  */
 
+/** The highest `limits.body_bytes_max`. The node would trap on a much larger body before it could reject the call. */
+const BODY_BYTES_MAX = 8 << 20;
+/** The most bytes of UTF-8 for one code unit of a string. */
+const BYTES_PER_UNIT_MAX = 3;
+
 /** @type {host.Options} */
 export const PLAIN_CALL = { kind: "call", headers: [] };
 
@@ -36,11 +43,22 @@ export function callObject(request) {
   const call = /** @type {import("./call.js").Call} */ (currentCall());
   call.guard?.("fetch");
   request.signal?.throwIfAborted();
+  if (request.body.length > BODY_BYTES_MAX / BYTES_PER_UNIT_MAX && byteLength(request.body) > BODY_BYTES_MAX) return Promise.reject(bodyTooLarge());
   const queue = RequestQueue.of(call);
   if (!queue.isFull) return send(call, queue, request);
   const waiting = queue.enqueue(request.signal, async () => send(call, queue, request));
   queue.unanswered.add(waiting);
   return waiting.finally(() => queue.unanswered.delete(waiting));
+}
+
+/** @param {string | Uint8Array} body */
+const byteLength = (body) => (typeof body === "string" ? encode(body) : body).length;
+
+/** Returns the error with which the node rejects a large body. */
+function bodyTooLarge() {
+  const detail = `the body exceeds ${BODY_BYTES_MAX} bytes (\`limits.body_bytes_max\`)`;
+  const body = encode(JSON.stringify({ status: 413, code: "too-large", detail, executed: "no", retryable: false }));
+  return Object.assign(new Error(detail), { payload: { status: 413, headers: [], body } });
 }
 
 /** @type {(call: import("./call.js").Call, queue: RequestQueue, request: InnerCall) => Promise<Uint8Array>} */

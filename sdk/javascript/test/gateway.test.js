@@ -31,6 +31,19 @@ test("a key stays a key, and the subject is recorded", async () => {
   assert.deepEqual(world.fetched(), []);
 });
 
+test("a call with a body over the node's limit is rejected", async () => {
+  world.answersOf("rooms", "a", "say", "7");
+  await respond(async () => {
+    for (const [character, bytes] of [["x", 1], ["é", 2], ["€", 3]]) {
+      const count = Math.floor(((8 << 20) - '[""]'.length) / bytes);
+      assert.equal(await object("rooms", "a").say(character.repeat(count)), 7);
+      await assert.rejects(object("rooms", "a").say(character.repeat(count + 1)), { code: "too-large", executed: "no" });
+    }
+    return new Response();
+  });
+  assert.equal(world.asked().length, 3);
+});
+
 test("only the option sets the subject", async () => {
   world.answersOf("rooms", "a", "say", "");
   await respond(async () => {
