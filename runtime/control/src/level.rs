@@ -46,6 +46,9 @@ pub const LARGE_MESSAGES: FormatLevel = FormatLevel(12);
 /// A workload can have links, and its name or a token's pattern can have an environment.
 pub const ENVIRONMENTS: FormatLevel = FormatLevel(12);
 
+/// Nodes forward all operations as one kind of request.
+pub const FORWARDED_OPERATIONS: FormatLevel = FormatLevel(12);
+
 /// The maximum size of a value, and of one call's writes, before values could be split into parts.
 const UNDIVIDED_VALUE_BYTES_MAX: u32 = 48 << 10;
 const UNDIVIDED_BATCH_BYTES_MAX: u64 = 1 << 20;

@@ -14,6 +14,9 @@ use std::ops::Range;
 
 use bytes::{BufMut, Bytes, BytesMut};
 use serde::{Deserialize, Serialize};
+pub use shardloom_protocol::timers::{
+    ERASING, EXPIRY_TIMER_NAME, FEED_CLEANUP, MESSAGES, RESTORING, SOCKETS, is_internal,
+};
 use shardloom_sharding::protocol::rules::Rules;
 use shardloom_sharding::timers::{RunOutcome, Schedule};
 
@@ -29,25 +32,6 @@ pub const NAME_BYTES_MAX: usize = 255;
 pub const KEY_BYTES_MAX: usize = 512;
 /// Maximum size of a timer's method. The row must fit in the database even with the largest body.
 pub const METHOD_BYTES_MAX: usize = 1_024;
-
-/// The name of the internal timer that executes a key's [messages](crate::messages). A guest's timer names
-/// cannot contain control characters.
-pub const MESSAGES: &str = "\x01";
-
-/// The name of the internal timer that removes a key's [expired](crate::expiry) values.
-pub const EXPIRY_TIMER_NAME: &str = "\x02";
-
-/// The name of the internal timer that removes the rows of an [erased](crate::erasure) key.
-pub const ERASING: &str = "\x03";
-
-/// The name of the internal timer that removes a key's [feed](crate::feed) once it has no subscribers.
-pub const FEED_CLEANUP: &str = "\x04";
-
-/// The name of the internal timer that polls the nodes of a key's [sockets](crate::sockets).
-pub const SOCKETS: &str = "\x05";
-
-/// The name of the internal timer that completes or discards a key's [restore](crate::staged_restore).
-pub const RESTORING: &str = "\x06";
 
 /// The first byte of the index by due time.
 pub const DUE: u8 = RowKind::TimerDue as u8;
@@ -233,11 +217,6 @@ impl TimerName<'_> {
     pub fn from_row(row: &[u8]) -> Option<TimerName<'_>> {
         TimerName::parse_suffix(row.get(1..)?)
     }
-}
-
-/// Whether a timer name is reserved for internal timers.
-pub fn is_internal(name: &str) -> bool {
-    name.starts_with(char::is_control)
 }
 
 /// Returns the row range of a key's timers, excluding internal ones.

@@ -4,8 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::environment::relative_name;
 use crate::grant::Grant;
-use crate::key_from::KeyFrom;
-use crate::workload::{WorkloadLimits, WorkloadSpec};
+use crate::workload::{WorkloadKind, WorkloadLimits, WorkloadSpec};
 
 /// The start of the caller name of a gateway's user.
 pub const CALLER_PREFIX: &str = "gateway:";
@@ -32,7 +31,7 @@ impl GatewayCaller {
 
 impl WorkloadSpec {
     pub fn is_gateway(&self) -> bool {
-        self.http.as_ref().is_some_and(|http| http.key_from == KeyFrom::None)
+        self.kind() == WorkloadKind::Gateway
     }
 
     /// Returns the targets of the `invoke:` grants.

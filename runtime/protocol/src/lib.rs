@@ -6,7 +6,7 @@
 //! - [`workload`]: a deploy's specification, with [`key_from`], [`grant`], [`origin`] and [`admission`];
 //!   [`placement`]: where its keys are stored; [`access_rules`]: who may reach them; [`gateway`] and
 //!   [`durable_objects`]: two kinds of workload; [`environment`]: workload names;
-//! - [`call`] with [`trailers`]: a forwarded call; [`batch`]: its writes;
+//! - [`call`] with [`trailers`]: a forwarded call; [`operation`]: what it does; [`batch`]: its writes;
 //! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`],
 //!   [`listing`], [`sql`] and [`secret_keys`];
 //! - [`shard_file`]: a shard's state in a backup; [`saved`]: the workloads in a backup;
@@ -31,6 +31,7 @@ pub mod load;
 pub mod messages;
 pub mod migrations;
 pub mod objects;
+pub mod operation;
 pub mod origin;
 pub mod peer;
 pub mod placement;

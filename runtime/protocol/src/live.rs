@@ -320,14 +320,11 @@ pub enum ClosedSockets {
     Found(Vec<SocketId>),
 }
 
-/// A peer request about queries, feeds or sockets. The first three get a call's reply.
+/// A peer request about feeds or sockets. The first three are operations of 0.2.0.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum LiveRequest {
-    /// Runs a query on the shard's owner.
     Question(ClientCall, QuerySource),
-    /// Runs a socket's message on the shard's owner.
     Socket(ClientCall, SocketContext),
-    /// Notifies the call's object of closed sockets, on the shard's owner.
     SocketEnds(Call, ClosedSockets),
     /// Reads the entries after these cursors, and subscribes this node to the notifications of their objects.
     Follow(NodeId, Vec<FeedSubscription>),

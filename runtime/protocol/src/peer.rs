@@ -3,6 +3,7 @@
 //! [`PeerRequest`] and [`PeerReply`] are the wire format. Senders use the typed requests in [`rpc`].
 
 mod codec;
+mod level_11;
 pub mod rpc;
 
 use std::collections::BTreeMap;
@@ -29,6 +30,7 @@ use crate::messages::{
 use crate::objects::{
     ObjectCommand, ObjectEdit, ObjectRowsRequest, ObjectsRequest, RestoreCall, SizesRequest,
 };
+use crate::operation::ForwardedOperation;
 use crate::placement::{ComparisonReport, ComparisonRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
@@ -42,7 +44,8 @@ use crate::workload::WorkloadLimits;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Retired {}
 
-/// A request from one server to another.
+/// A request from one server to another. The variants without a comment are the operations of 0.2.0, which
+/// [`PeerRequest::decode`] never returns.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum PeerRequest {
     RetiredCall(Retired),
@@ -102,20 +105,16 @@ pub enum PeerRequest {
     Objects(ObjectsRequest),
     /// Reads an object's rows on the shard's owner.
     ObjectRows(ObjectRowsRequest),
-    /// Changes an object's state as a call would, on the shard's owner. Gets a call's reply.
     EditObject(Box<ObjectEdit>),
     /// Informs the leader that this node cannot run the deployed workloads yet.
     Compiling(NodeId),
-    /// Fires or removes a timer, on the shard's owner. Gets a call's reply.
     Timer(Box<TimerCall>),
     /// Lists a workload's timers on the shards that the receiver serves.
     Timers(TimersRequest),
     /// Lists the timer problems that need an operator, on the shards that the receiver serves.
     TimerAlerts,
-    /// Delivers messages to the shard's owner. Gets a call's reply.
     Deliver(Box<DeliveryCall>),
     RetiredSend(Retired),
-    /// Retries or deletes a message, on the shard's owner. Gets a call's reply.
     Message(Box<MessageCall>),
     /// Lists the messages for a workload on the shards that the receiver serves.
     Messages(MessagesRequest),
@@ -129,15 +128,11 @@ pub enum PeerRequest {
     Keys(Vec<u64>),
     /// Reports the sender's usage of key limits.
     KeyUsage(Vec<KeyUsage>),
-    /// Runs a client's call on the shard's owner, if its credentials permit it. Gets a call's reply.
     ClientCall(Box<ClientCall>),
-    /// Like `ClientCall`, but stores the call as a message.
     ClientSend(Box<ClientCall>),
     /// Lists the receiver's outgoing messages that cannot be delivered.
     BlockedMessages,
-    /// Erases the call's object, on the shard's owner. Gets a call's reply.
     Erase(Call),
-    /// Replaces all of an object's rows, on the shard's owner. Gets a call's reply.
     Replace(Box<ObjectEdit>),
     /// Finds each workload's fullest shard among those that the receiver serves.
     FullestShards,
@@ -167,11 +162,9 @@ pub enum PeerRequest {
     MoveProgress,
     /// Lists the shards whose state is damaged on the receiver's disk.
     DamagedShards,
-    /// Runs an operator's SQL statement, on the shard's owner. Gets a call's reply.
     Sql(Box<SqlCall>),
     /// Fetches the next part of an object's database from the shard's owner.
     ReadDatabase(ReadDatabase),
-    /// Runs a request of an object's staged restore, on the shard's owner. Gets a call's reply.
     RestoreObject(Box<RestoreCall>),
     /// Waits until the node has applied this control log entry, and has committed the writes that it accepted
     /// before. The reply lists the shards for which that holds.
@@ -183,9 +176,7 @@ pub enum PeerRequest {
     },
     /// Opens a tunnel that carries one HTTP request to the admin API.
     AdminApi,
-    /// Runs an admin's call, on the shard's owner. Gets a call's reply.
     AdminCall(Call),
-    /// Runs an operator's command, on the shard's owner. Gets a call's reply.
     ObjectCommand(Box<(Call, ObjectCommand)>),
     /// Like `Objects`, with a size for each.
     ObjectSizes(SizesRequest),
@@ -200,6 +191,8 @@ pub enum PeerRequest {
     },
     /// Like `VersionCounts`, with the counts of each method.
     MethodCounts(String),
+    /// Runs an operation on the shard's owner. Gets a call's reply.
+    Operation(Box<ForwardedOperation>),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.

@@ -6,7 +6,7 @@ use shardloom_sharding::ids::ShardId;
 
 use crate::digest::Digest;
 use crate::key_from::KeyFrom;
-use crate::workload::{StateScope, WorkloadSpec};
+use crate::workload::{StateScope, WorkloadKind, WorkloadSpec};
 
 /// The settings that map a workload's keys to shards and to state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -19,6 +19,14 @@ pub struct KeyPlacement<'a> {
 }
 
 impl KeyPlacement<'_> {
+    pub fn kind(self) -> WorkloadKind {
+        match (self.key_from, self.state_scope) {
+            (Some(KeyFrom::None), _) => WorkloadKind::Gateway,
+            (_, StateScope::Object) => WorkloadKind::Objects,
+            (_, StateScope::Shard) => WorkloadKind::Shards,
+        }
+    }
+
     /// Whether both look for a key's state in the same location.
     pub fn is_compatible_with(self, other: KeyPlacement<'_>) -> bool {
         let same_part = match (self.key_from, other.key_from) {

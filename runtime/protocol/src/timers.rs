@@ -7,6 +7,30 @@ use shardloom_sharding::timers::Schedule;
 use crate::call::Call;
 use crate::listing::ListRequest;
 
+/// The name of the internal timer that executes a key's messages. A guest's timer names
+/// cannot contain control characters.
+pub const MESSAGES: &str = "\x01";
+
+/// The name of the internal timer that removes a key's expired values.
+pub const EXPIRY_TIMER_NAME: &str = "\x02";
+
+/// The name of the internal timer that removes the rows of an erased key.
+pub const ERASING: &str = "\x03";
+
+/// The name of the internal timer that removes a key's feed once it has no subscribers.
+pub const FEED_CLEANUP: &str = "\x04";
+
+/// The name of the internal timer that polls the nodes of a key's sockets.
+pub const SOCKETS: &str = "\x05";
+
+/// The name of the internal timer that completes or discards a key's restore.
+pub const RESTORING: &str = "\x06";
+
+/// Whether a timer name is reserved for internal timers.
+pub fn is_internal(name: &str) -> bool {
+    name.starts_with(char::is_control)
+}
+
 /// An action on a timer, serialized with the calls of its key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TimerAction {

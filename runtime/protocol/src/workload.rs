@@ -96,6 +96,10 @@ impl WorkloadSpec {
         WorkloadSpec { component, ..WorkloadSpec::default() }
     }
 
+    pub fn kind(&self) -> WorkloadKind {
+        self.placement().kind()
+    }
+
     /// Returns the workload's timeout, up to [`TIMEOUT_MAX`], or zero if it has none.
     pub fn wait_max(&self) -> Duration {
         Duration::from_millis(self.timeout_ms.unwrap_or(0).into()).min(TIMEOUT_MAX)
@@ -216,6 +220,17 @@ impl DeploySetting {
         };
         format!("{name}:{}", self.value)
     }
+}
+
+/// The three kinds of workload, which follow from the key source and the state scope.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum WorkloadKind {
+    /// Has no keys or state, and runs on the receiving node.
+    Gateway,
+    /// Has state for each key.
+    Objects,
+    /// Has state for each shard.
+    Shards,
 }
 
 /// The part of a workload's state that a call can access.

@@ -21,6 +21,7 @@ use shardloom_api::Code;
 use shardloom_control::{AccessToken, AccessTokens, Author, TokenLimits, TokenRole};
 use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::credentials::Credentials;
+pub use shardloom_protocol::operation::Trigger;
 use shardloom_sharding::ids::NodeId;
 
 pub use self::token_scope::OperationTarget;
@@ -38,28 +39,6 @@ pub enum Identity {
     Node(NodeId),
     /// A client of a removed node, whose claims about credentials are no longer trusted.
     ViaRemovedNode,
-}
-
-/// The reason that a component runs.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Trigger {
-    /// A client makes a call or sends a message.
-    Client,
-    /// A client requests the status of its message.
-    MessageStatus,
-    /// A gateway lists the keys of the workload's objects.
-    KeyListing,
-    /// A client's message is executed, possibly by a different version than the one that accepted it.
-    ClientMessage,
-    /// A CORS preflight request. Anyone may send one, because the component's writes are discarded.
-    Preflight,
-    /// A timer or a received message is due. It was authorized when it was stored. Client messages are
-    /// authorized again.
-    Stored,
-    /// Messages or a query from another workload. Its grants were checked when it sent them.
-    Delivered,
-    /// An operator changes rows, timers or messages. The API operation has already checked the role.
-    Manual,
 }
 
 /// A request to run a version of a workload.

@@ -6,10 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_host as host;
-use shardloom_protocol::call::Call;
-use shardloom_protocol::credentials::{ClientCall, Credentials};
+use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::live::LiveRequest;
+use shardloom_protocol::operation::{ForwardedOperation, Operation, Trigger};
 use shardloom_protocol::peer::rpc::WeighError;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, TransferError};
 use shardloom_sharding::ids::NodeId;
@@ -18,7 +17,6 @@ use tokio::time::Instant;
 
 use crate::access::{AccessError, Identity};
 use crate::calls::outcome::to_wire;
-use crate::calls::request::CallKind;
 use crate::calls::router::{relays, streams};
 use crate::ingress::peer_api;
 use crate::objects::{flush, history, inspect, live, messages, sizes, timers};
@@ -33,12 +31,6 @@ use crate::server::NodeServer;
 /// Maximum time that a peer may ask this node to wait for the control log.
 const AWAIT_APPLIED_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Returns whether a request is allowed from a removed node. Anyone may make calls, and a call that a node
-/// forwards in its last seconds should still be answered.
-fn is_call(request: &PeerRequest) -> bool {
-    matches!(request, PeerRequest::ClientCall(_) | PeerRequest::ClientSend(_) | PeerRequest::Clock)
-}
-
 impl NodeServer {
     /// Handles one request from a peer that the transport has authenticated.
     ///
@@ -49,19 +41,13 @@ impl NodeServer {
         let request = PeerRequest::decode(&bytes);
         let has_limit = request.as_ref().is_ok_and(|request| request.limit().is_some());
         let reply = match request {
-            // The node serves its clients until it learns of its removal. A query has no effect.
-            Ok(PeerRequest::Live(request))
-                if matches!(*request, LiveRequest::Question(..)) && self.cluster.is_removed(from) =>
-            {
-                PeerReply::Call(to_wire(Err(AccessError::NodeRemoved.into())))
-            }
-            Ok(request) if !is_call(&request) && self.cluster.is_removed(from) => {
-                PeerReply::Rejected(format!("node {from} was removed from the cluster"))
-            }
+            Ok(PeerRequest::Operation(forwarded)) => self.serve_operation(from, *forwarded).await,
+            // A removed node reads the clock before it forwards a call.
+            Ok(request) if request != PeerRequest::Clock && self.cluster.is_removed(from) => removed(from),
             Ok(PeerRequest::Relay(relay)) => {
                 return Box::pin(relays::relay(&self.router.relays, &self.cluster, *relay)).await;
             }
-            Ok(request) => self.serve_peer(from, request).await,
+            Ok(request) => Box::pin(self.serve_peer(from, request)).await,
             Err(error) => {
                 tracing::warn!(%from, %error, "failed to decode peer request");
                 PeerReply::Rejected(error.to_string())
@@ -84,41 +70,39 @@ impl NodeServer {
             if !self.cluster.is_removed(peer) {
                 streams::relay_stream(&self.router.relays, &self.cluster, *relay, tunnel).await;
             }
-        } else if let Some((call, identity)) = self.client_call(peer, request) {
+        } else if let PeerRequest::Operation(forwarded) = request
+            && let ForwardedOperation { call, credentials, operation: Operation::Call } = *forwarded
+        {
+            let identity = self.client_identity(peer, credentials);
             streams::handle_stream(&self.router, call, identity, tunnel, idle_max).await;
         }
     }
 
-    /// Extracts a forwarded call and its client's identity. An identity claimed by a removed node is
-    /// rejected.
-    fn client_call(&self, peer: NodeId, request: PeerRequest) -> Option<(Call, Identity)> {
-        let (PeerRequest::ClientCall(client) | PeerRequest::ClientSend(client)) = request else {
-            return None;
+    /// Returns the identity of a forwarded call's client. A removed node's claims are not trusted.
+    fn client_identity(&self, peer: NodeId, credentials: Credentials) -> Identity {
+        let is_trusted = credentials == Credentials::Nothing || !self.cluster.is_removed(peer);
+        if is_trusted { Identity::Client(credentials) } else { Identity::ViaRemovedNode }
+    }
+
+    async fn serve_operation(&self, peer: NodeId, forwarded: ForwardedOperation) -> PeerReply {
+        let ForwardedOperation { call, credentials, operation } = forwarded;
+        let identity = match &operation {
+            // Anyone may make calls, and one that a node forwards in its last seconds should be answered.
+            Operation::Call | Operation::Send => self.client_identity(peer, credentials),
+            // The node serves its clients until it learns of its removal. A query has no effect.
+            Operation::Query(_) if self.cluster.is_removed(peer) => {
+                return PeerReply::Call(to_wire(Err(AccessError::NodeRemoved.into())));
+            }
+            _ if self.cluster.is_removed(peer) => return removed(peer),
+            _ if operation.traits().trigger == Trigger::Client => Identity::Client(credentials),
+            _ => Identity::Node(peer),
         };
-        let ClientCall { call, shown: credentials } = *client;
-        let identity = Identity::Client(credentials);
-        let anonymous = Identity::Client(Credentials::Nothing);
-        let is_trusted = identity == anonymous || !self.cluster.is_removed(peer);
-        Some((call, if is_trusted { identity } else { Identity::ViaRemovedNode }))
+        PeerReply::Call(self.router.handle_forwarded(call, operation, identity, None).await)
     }
 
-    async fn handle_client_call(&self, peer: NodeId, kind: CallKind, request: PeerRequest) -> PeerReply {
-        let Some((call, identity)) = self.client_call(peer, request) else {
-            return PeerReply::Rejected("request is not a client call".into());
-        };
-        PeerReply::Call(self.router.handle_forwarded(call, kind, identity, None).await)
-    }
-
-    /// Runs a call that the peer makes on its own behalf.
-    async fn handle_internal_call(&self, peer: NodeId, call: Call, kind: CallKind) -> PeerReply {
-        PeerReply::Call(Box::pin(self.router.handle_forwarded(call, kind, Identity::Node(peer), None)).await)
-    }
-
-    /// Dispatches a request. Rare, large futures are boxed so that they do not enlarge the future of every
-    /// call.
+    /// Dispatches any request but an operation. Large futures are boxed, so that the others stay small.
     async fn serve_peer(&self, peer: NodeId, request: PeerRequest) -> PeerReply {
         match request {
-            PeerRequest::ClientCall(_) => self.handle_client_call(peer, CallKind::Call, request).await,
             PeerRequest::Component(component) => {
                 PeerReply::Component(Box::pin(self.component(component)).await)
             }
@@ -184,22 +168,6 @@ impl NodeServer {
             PeerRequest::RestoreRows(rows) => {
                 PeerReply::RestoredRows(Box::pin(restore::write_rows_local(self, rows)).await)
             }
-            PeerRequest::EditObject(edit) => {
-                let kind = CallKind::EditRows(Arc::new(edit.changes));
-                self.handle_internal_call(peer, edit.call, kind).await
-            }
-            PeerRequest::Replace(edit) => {
-                let kind = CallKind::Replace(Arc::new(edit.changes));
-                self.handle_internal_call(peer, edit.call, kind).await
-            }
-            PeerRequest::RestoreObject(restore) => {
-                let kind = CallKind::Restore(Arc::new(restore.request));
-                self.handle_internal_call(peer, restore.call, kind).await
-            }
-            PeerRequest::Erase(call) => self.handle_internal_call(peer, call, CallKind::Erase).await,
-            PeerRequest::Sql(sql) => {
-                self.handle_internal_call(peer, sql.call, CallKind::Sql(Arc::new(sql.command))).await
-            }
             PeerRequest::ReadDatabase(request) => {
                 PeerReply::ReadDatabase(Box::pin(database_export::read_local(self, request)).await)
             }
@@ -207,34 +175,13 @@ impl NodeServer {
                 objects.iter().for_each(|object| self.router.records.forget(&object.workload, &object.key));
                 PeerReply::Ack
             }
-            PeerRequest::Live(request) => Box::pin(live::peers::serve(self, peer, *request)).await,
+            PeerRequest::Live(request) => Box::pin(live::peers::serve(self, *request)).await,
             PeerRequest::FullestShards => PeerReply::FullestShards(state_limit::local_fullest(self)),
             PeerRequest::AdminApi => PeerReply::Rejected("this request needs a tunnel".into()),
-            PeerRequest::ObjectCommand(request) => {
-                let (call, command) = *request;
-                self.handle_internal_call(peer, call, CallKind::Command(Arc::new(command))).await
-            }
             PeerRequest::ObjectSizes(request) => {
                 PeerReply::ObjectSizes(Box::pin(sizes::local_page(self, &request)).await)
             }
             PeerRequest::HistoryLosses => PeerReply::HistoryLosses(history::local_losses(self)),
-            PeerRequest::AdminCall(call) => self.handle_internal_call(peer, call, CallKind::Admin).await,
-            PeerRequest::Relay(_) => PeerReply::Rejected("unexpected relay request".into()),
-            PeerRequest::Timer(timer) => {
-                let kind = CallKind::Timer(Arc::new(timer.turn));
-                self.handle_internal_call(peer, timer.call, kind).await
-            }
-            PeerRequest::Message(message) => {
-                let kind = CallKind::Message(Arc::new(message.turn));
-                self.handle_internal_call(peer, message.call, kind).await
-            }
-            PeerRequest::Deliver(delivery) => {
-                let kind = CallKind::Deliver(Arc::new(delivery.delivery));
-                self.handle_internal_call(peer, delivery.call, kind).await
-            }
-            PeerRequest::ClientSend(_) => {
-                Box::pin(self.handle_client_call(peer, CallKind::Send, request)).await
-            }
             PeerRequest::Messages(params) => {
                 PeerReply::Messages(Box::pin(messages::listing::local_messages(self, &params)).await)
             }
@@ -292,6 +239,7 @@ impl NodeServer {
             PeerRequest::DeleteState { name, deleted } => {
                 PeerReply::DeletedState(Box::pin(deletion::remove_local(self, &name, deleted)).await)
             }
+            _ => PeerReply::Rejected("unexpected request".into()),
         }
     }
 
@@ -305,4 +253,8 @@ impl NodeServer {
             }
         }
     }
+}
+
+fn removed(node: NodeId) -> PeerReply {
+    PeerReply::Rejected(format!("node {node} was removed from the cluster"))
 }

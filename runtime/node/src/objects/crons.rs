@@ -6,10 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use shardloom_protocol::call::{Executed, GuestRequest};
 use shardloom_protocol::durable_objects::CRON_KEY;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::workload::WorkloadSpec;
 
 use super::internal_call;
-use crate::calls::request::CallKind;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
@@ -29,7 +29,7 @@ pub async fn start(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Resu
         body: Bytes::new(),
         http: None,
     };
-    let result = Box::pin(internal_call::send(server, name, request, CallKind::Admin, START_TIMEOUT)).await;
+    let result = Box::pin(internal_call::send(server, name, request, Operation::Admin, START_TIMEOUT)).await;
     result.map(drop).map_err(|problem| {
         let detail = format!(
             "the version of {name} is in effect, but its cron triggers may not have started: {}. To start \

@@ -20,6 +20,7 @@ use shardloom_objects::timers::ERASING;
 use shardloom_objects::{extract, key_layout, staged_restore};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::objects::{ObjectRowsRequest, ObjectsRequest, RowChanges};
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::peer::{NodePage, TransferError, rpc};
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
@@ -34,7 +35,6 @@ use super::paging::{self, PEER_TIMEOUT};
 use crate::access::AuthorizedAction;
 use crate::calls::lookup::{self, check_not_restoring};
 use crate::calls::object_key;
-use crate::calls::request::CallKind;
 use crate::calls::task::ROWS_DELETED_HEADER;
 use crate::cluster::state::{ShardState, ShardWriteError};
 use crate::cluster::workload_state::WorkloadState;
@@ -271,7 +271,7 @@ pub async fn edit_rows(
     let (count, key) = (changes.len(), &edit.key);
     let action = format!("change {count} row(s) of {key:?} in {name}");
     let reply =
-        run_audited(server, authorization, action, name, key, CallKind::EditRows(Arc::new(changes))).await?;
+        run_audited(server, authorization, action, name, key, Operation::EditRows(Arc::new(changes))).await?;
 
     Ok(RowPatchResult {
         changes: String::from_utf8_lossy(&reply.body).parse().unwrap_or(count),
@@ -294,7 +294,7 @@ pub async fn replace(
     let (changes, action) = (rows.len(), format!("restore {key:?} in {name} from a backup"));
     let rows = rows.into_iter().map(|row| (row.key, Some(row.value))).collect();
     let reply =
-        run_audited(server, authorization, action, name, key, CallKind::Replace(Arc::new(rows))).await?;
+        run_audited(server, authorization, action, name, key, Operation::Replace(Arc::new(rows))).await?;
     Ok(RowPatchResult { changes, restore_point: restore_point(&reply) })
 }
 
@@ -309,7 +309,7 @@ pub async fn erase(
     object_scoped_workload(server, name)?;
     let action =
         format!("erase the object of {name} whose key has the sha256 {}", Digest(Sha256::digest(key).into()));
-    let reply = run_audited(server, authorization, action, name, key, CallKind::Erase).await?;
+    let reply = run_audited(server, authorization, action, name, key, Operation::Erase).await?;
     // A needless second call would wait behind the calls of the new object.
     if !reply.headers.iter().any(|(header, _)| header == ROWS_DELETED_HEADER) {
         wait_for_deletion(server, name, key).await;
@@ -323,7 +323,7 @@ async fn wait_for_deletion(server: &NodeServer, name: &str, key: &str) {
     let deadline = Instant::now() + DELETION_TIMEOUT;
     // Like any call, this one first runs the remaining steps. It then has nothing left to do.
     let command = Arc::new(TimerCommand { name: ERASING.to_owned(), act: TimerAction::RunNow });
-    while let Err(problem) = run(server, name, key, CallKind::Timer(Arc::clone(&command))).await
+    while let Err(problem) = run(server, name, key, Operation::Timer(Arc::clone(&command))).await
         && problem.code.is_transient()
         && Instant::now() < deadline
     {

@@ -7,11 +7,12 @@ use shardloom_api::messages::CHANGES_MAX;
 use shardloom_api::timers::Act;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::durable_objects::is_object_key;
+use shardloom_protocol::operation::Operation;
 use tokio::time::Instant;
 
 use crate::access::AuthorizedAction;
 use crate::calls::outcome::failure_problem;
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
 use crate::calls::task::RESTORE_POINT_HEADER;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -21,9 +22,9 @@ pub(super) async fn run(
     server: &NodeServer,
     workload: &str,
     key: &str,
-    kind: CallKind,
+    operation: Operation,
 ) -> Result<Bytes, Problem> {
-    Ok(exchange(server, workload, key, kind, Duration::from_millis(server.timings.call_default_ms))
+    Ok(exchange(server, workload, key, operation, Duration::from_millis(server.timings.call_default_ms))
         .await?
         .body)
 }
@@ -38,7 +39,7 @@ pub(super) async fn exchange(
     server: &NodeServer,
     workload: &str,
     key: &str,
-    kind: CallKind,
+    operation: Operation,
     timeout: Duration,
 ) -> Result<GuestReply, Problem> {
     let request = GuestRequest {
@@ -48,21 +49,21 @@ pub(super) async fn exchange(
         body: Bytes::new(),
         http: None,
     };
-    send(server, workload, request, kind, timeout).await
+    send(server, workload, request, operation, timeout).await
 }
 
 pub(super) async fn send(
     server: &NodeServer,
     workload: &str,
     request: GuestRequest,
-    kind: CallKind,
+    operation: Operation,
     timeout: Duration,
 ) -> Result<GuestReply, Problem> {
-    check_durable_object(server, workload, &request.key, &kind)?;
+    check_durable_object(server, workload, &request.key, &operation)?;
     let open_call = server.router.register_call();
     let this_node = server.cluster.view().this_node;
     let deadline = Instant::now() + timeout;
-    let call = CallRequest::internal(open_call.id(), request, kind, this_node, deadline);
+    let call = CallRequest::internal(open_call.id(), request, operation, this_node, deadline);
     server.router.call(workload, None, call).await?.result.map_err(failure_problem)
 }
 
@@ -71,11 +72,11 @@ fn check_durable_object(
     server: &NodeServer,
     workload: &str,
     key: &str,
-    kind: &CallKind,
+    operation: &Operation,
 ) -> Result<(), Problem> {
-    let writes = match kind {
-        CallKind::EditRows(_) | CallKind::Replace(_) | CallKind::Restore(_) => true,
-        CallKind::Sql(command) => command.is_write,
+    let writes = match operation {
+        Operation::EditRows(_) | Operation::Replace(_) | Operation::Restore(_) => true,
+        Operation::Sql(command) => command.is_write,
         _ => false,
     };
     if !writes
@@ -88,7 +89,7 @@ fn check_durable_object(
             "{key:?} is not the key of a Durable Object, which has the form CLASS/ID; nothing was changed. To list \
              the keys, run `shardloom objects {workload}`"
         )
-    } else if matches!(kind, CallKind::EditRows(_)) {
+    } else if matches!(operation, Operation::EditRows(_)) {
         "the rows of a Durable Object are not the program's storage; nothing was changed. Its key-value storage is \
          the table _cf_KV, which `shardloom sql --write` can edit"
             .to_owned()
@@ -105,10 +106,10 @@ pub(super) async fn run_audited(
     action: String,
     workload: &str,
     key: &str,
-    kind: CallKind,
+    operation: Operation,
 ) -> Result<GuestReply, Problem> {
     let timeout = Duration::from_millis(server.timings.call_default_ms);
-    let result = exchange(server, workload, key, kind, timeout).await;
+    let result = exchange(server, workload, key, operation, timeout).await;
     let rejection = result.as_ref().err().map(|problem| problem.detail.clone());
     server.cluster.record_audit(authorization, action, None, rejection).await;
     result
@@ -118,7 +119,7 @@ pub(super) async fn run_audited(
 pub(super) struct QueuedChange<'a> {
     pub(super) key: &'a str,
     pub(super) act: Act,
-    pub(super) kind: CallKind,
+    pub(super) operation: Operation,
 }
 
 /// Rejects a request with too many changes. `noun` is "timer" or "message".
@@ -142,8 +143,8 @@ pub(super) async fn apply_changes(
     changes: Vec<QueuedChange<'_>>,
 ) -> Result<usize, Problem> {
     let (mut runs, mut drops, mut failure) = (0, 0, None);
-    for QueuedChange { key, act, kind } in changes {
-        match run(server, workload, key, kind).await {
+    for QueuedChange { key, act, operation } in changes {
+        match run(server, workload, key, operation).await {
             Ok(_) if act == Act::Drop => drops += 1,
             Ok(_) => runs += 1,
             Err(problem) if problem.code == Code::NotFound => {}

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use shardloom_protocol::operation::Operation;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -16,7 +17,6 @@ use super::inspect::object_scoped_workload;
 use super::internal_call::{exchange, restore_point, send};
 use crate::access::AuthorizedAction;
 use crate::calls::object_key;
-use crate::calls::request::CallKind;
 use crate::calls::task::sql::MIGRATIONS_HEADER;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -73,7 +73,7 @@ pub async fn execute(
         Vec::from_iter((!command.skip_migrations).then(|| (MIGRATIONS_HEADER.to_owned(), String::new())));
     let request =
         GuestRequest { key: key.to_owned(), method: String::new(), headers, body: Bytes::new(), http: None };
-    let reply = send(server, name, request, CallKind::Sql(Arc::new(command.sql)), timeout).await?;
+    let reply = send(server, name, request, Operation::Sql(Arc::new(command.sql)), timeout).await?;
     let migrations = reply.headers.iter().find(|(header, _)| header == MIGRATIONS_HEADER);
     let SqlReply { columns, rows, changes, is_changed, is_created } = decode_reply(&reply.body)?;
     let rows = rows.into_iter().map(|row| row.into_iter().map(JsonSqlValue).collect()).collect();
@@ -96,7 +96,7 @@ pub async fn run_command(
     command: ObjectCommand,
 ) -> Result<Bytes, Problem> {
     check_target(server, name, key)?;
-    Ok(exchange(server, name, key, CallKind::Command(Arc::new(command)), START_TIMEOUT).await?.body)
+    Ok(exchange(server, name, key, Operation::Command(Arc::new(command)), START_TIMEOUT).await?.body)
 }
 
 pub fn decode_reply<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {

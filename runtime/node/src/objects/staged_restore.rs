@@ -7,12 +7,12 @@ use shardloom_api::objects::{StagedRestoreQuery, StagedRestoreResult, StagedRest
 use shardloom_objects::extract::is_shared_row;
 use shardloom_protocol::batch::ROW_BYTES_MAX;
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::shard_file::StateRow;
 
 use super::inspect::object_scoped_workload;
 use super::internal_call::{restore_point, run, run_audited};
 use crate::access::AuthorizedAction;
-use crate::calls::request::CallKind;
 use crate::cluster::state::check_large_rows;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -37,10 +37,11 @@ pub async fn run_request(
     check_large_rows(server.cluster.view().format_level, || rows.iter().any(is_large))
         .map_err(|reason| Problem::new(Code::BodyTooLarge, reason))?;
     let action = to_action(&query, rows).map_err(|reason| Problem::new(Code::BadRequest, reason))?;
-    let (key, kind) = (&query.key, CallKind::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
+    let (key, operation) =
+        (&query.key, Operation::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
     if query.step != StagedRestoreStep::Commit {
         return Ok(StagedRestoreResult {
-            complete: run(server, name, key, kind).await? == "true",
+            complete: run(server, name, key, operation).await? == "true",
             restore_point: None,
         });
     }
@@ -52,7 +53,7 @@ pub async fn run_request(
         format!("restore {key:?} in {name} from {source}"),
         name,
         key,
-        kind,
+        operation,
     )
     .await?;
     Ok(StagedRestoreResult { complete: reply.body == "true", restore_point: restore_point(&reply) })

@@ -3,63 +3,47 @@
 use bytes::Bytes;
 use shardloom_sharding::requests::attempts::{ClockReading, StartLimit};
 
-use super::{PeerReply, PeerRequest};
-use crate::call::Call;
+use super::{PeerReply, PeerRequest, level_11};
 use crate::envelope::{self, EnvelopeError, MessageKind};
-use crate::live::LiveRequest;
+use crate::operation::ForwardedOperation;
 
-/// Borrows the call inside a request, with `&` or `&mut`.
-macro_rules! call_in {
-    ($request:expr, $($borrow:tt)+) => {
-        match $request {
-            PeerRequest::Erase(call) | PeerRequest::AdminCall(call) => Some(call),
-            PeerRequest::ClientCall(client) | PeerRequest::ClientSend(client) => Some($($borrow)+ client.call),
-            PeerRequest::EditObject(edit) | PeerRequest::Replace(edit) => Some($($borrow)+ edit.call),
-            PeerRequest::Sql(sql) => Some($($borrow)+ sql.call),
-            PeerRequest::ObjectCommand(command) => Some($($borrow)+ command.0),
-            PeerRequest::RestoreObject(restore) => Some($($borrow)+ restore.call),
-            PeerRequest::Timer(timer) => Some($($borrow)+ timer.call),
-            PeerRequest::Deliver(delivery) => Some($($borrow)+ delivery.call),
-            PeerRequest::Message(message) => Some($($borrow)+ message.call),
-            PeerRequest::Live(live) => match $($borrow)+ **live {
-                LiveRequest::Question(client, _) | LiveRequest::Socket(client, _) => Some($($borrow)+ client.call),
-                LiveRequest::SocketEnds(call, _) => Some(call),
-                LiveRequest::Follow(..) | LiveRequest::News(_) | LiveRequest::Sockets(_) => None,
-            },
-            _ => None,
+impl ForwardedOperation {
+    /// Encodes the request in the form that `to_request` gives it. Never fails in practice.
+    pub fn encode(self, to_request: impl FnOnce(Self) -> PeerRequest) -> Result<Bytes, EnvelopeError> {
+        match self.call.limit {
+            Some(limit) => envelope::encode(MessageKind::Attempt, &(limit, to_request(self))),
+            None => to_request(self).encode(),
         }
-    };
+    }
+
+    pub fn into_request(self) -> PeerRequest {
+        PeerRequest::Operation(Box::new(self))
+    }
 }
 
 impl PeerRequest {
-    /// Returns the start limit of the call that this request forwards, if any.
+    /// Returns the start limit of the operation that this request forwards, if any.
     pub fn limit(&self) -> Option<StartLimit> {
-        call_in!(self, &)?.limit
+        let PeerRequest::Operation(forwarded) = self else { return None };
+        forwarded.call.limit
     }
 
-    fn call_mut(&mut self) -> Option<&mut Call> {
-        call_in!(self, &mut)
-    }
-
-    /// Encodes the request. Never fails in practice.
+    /// Encodes a request without a start limit. Never fails in practice.
     pub fn encode(&self) -> Result<Bytes, EnvelopeError> {
-        match self.limit() {
-            Some(limit) => envelope::encode(MessageKind::Attempt, &(limit, self)),
-            None => envelope::encode(MessageKind::Server, self),
-        }
+        envelope::encode(MessageKind::Server, self)
     }
 
     pub fn decode(bytes: &[u8]) -> Result<PeerRequest, EnvelopeError> {
         if envelope::kind(bytes)? != MessageKind::Attempt {
-            return envelope::decode(MessageKind::Server, bytes);
+            return envelope::decode(MessageKind::Server, bytes).map(level_11::upgrade);
         }
-        let (limit, mut request): (StartLimit, PeerRequest) = envelope::decode(MessageKind::Attempt, bytes)?;
-        let no_call = || EnvelopeError::Body {
-            kind: MessageKind::Attempt,
-            reason: "the request contains no call".into(),
+        let (limit, request): (StartLimit, PeerRequest) = envelope::decode(MessageKind::Attempt, bytes)?;
+        let PeerRequest::Operation(mut forwarded) = level_11::upgrade(request) else {
+            let reason = "the request contains no call".into();
+            return Err(EnvelopeError::Body { kind: MessageKind::Attempt, reason });
         };
-        request.call_mut().ok_or_else(no_call)?.limit = Some(limit);
-        Ok(request)
+        forwarded.call.limit = Some(limit);
+        Ok(PeerRequest::Operation(forwarded))
     }
 }
 
@@ -100,10 +84,13 @@ mod tests {
     use shardloom_sharding::protocol::timing::Time;
 
     use super::*;
-    use crate::call::{CallReply, Executed, GuestRequest};
-    use crate::credentials::{ClientCall, Credentials};
+    use crate::call::{Call, CallReply, Executed, GuestRequest};
+    use crate::credentials::Credentials;
+    use crate::live::{ClosedSockets, QuerySource, SocketId};
+    use crate::operation::Operation;
+    use crate::timers::{TimerAction, TimerCommand};
 
-    fn call() -> PeerRequest {
+    fn call() -> ForwardedOperation {
         let call = Call {
             id: 1 << 100,
             workload: "w".into(),
@@ -121,12 +108,29 @@ mod tests {
             }),
             limit: None,
         };
-        PeerRequest::ClientCall(Box::new(ClientCall { call, shown: Credentials::Nothing }))
+        ForwardedOperation { call, credentials: Credentials::Nothing, operation: Operation::Call }
     }
 
     #[test]
     fn messages_round_trip() {
-        assert_eq!(PeerRequest::decode(&call().encode().unwrap()), Ok(call()));
+        let operations = [
+            Operation::Call,
+            Operation::Admin,
+            Operation::Send,
+            Operation::Erase,
+            Operation::Query(Arc::new(QuerySource::Admin)),
+            Operation::SocketsClosed(Arc::new(ClosedSockets::Noticed(SocketId(1)))),
+            Operation::Timer(Arc::new(TimerCommand { name: "t".into(), act: TimerAction::Drop })),
+            Operation::EditRows(Arc::default()),
+            Operation::Replace(Arc::default()),
+        ];
+        for operation in operations {
+            let forwarded = ForwardedOperation { operation, ..call() };
+            for form in [ForwardedOperation::into_request, ForwardedOperation::into_level_11] {
+                let bytes = forwarded.clone().encode(form).unwrap();
+                assert_eq!(PeerRequest::decode(&bytes), Ok(forwarded.clone().into_request()));
+            }
+        }
         let reply = PeerReply::Call(CallReply::Failed {
             code: "overloaded".into(),
             detail: "x".into(),
@@ -139,7 +143,8 @@ mod tests {
     #[test]
     fn call_format_is_stable() {
         let golden = "534c012225808080808080808080808080808004017702030401e807016b016d01016101620200ff0000";
-        let bytes: String = call().encode().unwrap().iter().map(|byte| format!("{byte:02x}")).collect();
+        let bytes = call().into_level_11().encode().unwrap();
+        let bytes: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
         assert_eq!(bytes, golden);
     }
 
@@ -147,10 +152,11 @@ mod tests {
     fn attempt_encoding() {
         let clock = ClockReading { incarnation: 7, time: Time(300) };
         let mut attempt = call();
-        attempt.call_mut().unwrap().limit = Some(StartLimit { deadline: clock, epoch: Epoch(4), retries: 1 });
-        let bytes = attempt.encode().unwrap();
-        assert_eq!(bytes, [b"SL\x01\x24\x07\xac\x02\x04\x01", &call().encode().unwrap()[4..]].concat());
-        assert_eq!(PeerRequest::decode(&bytes), Ok(attempt));
+        attempt.call.limit = Some(StartLimit { deadline: clock, epoch: Epoch(4), retries: 1 });
+        let bytes = attempt.clone().encode(ForwardedOperation::into_level_11).unwrap();
+        let without_limit = call().into_level_11().encode().unwrap();
+        assert_eq!(bytes, [b"SL\x01\x24\x07\xac\x02\x04\x01", &without_limit[4..]].concat());
+        assert_eq!(PeerRequest::decode(&bytes), Ok(attempt.into_request()));
 
         let reply = PeerReply::Call(CallReply::Stale { epoch: Epoch(5) });
         let bytes = reply.encode_with_clock(Some(clock)).unwrap();

@@ -8,9 +8,10 @@ use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::location::CallCause;
 use shardloom_api::logs::{Failure, LogLine};
 use shardloom_protocol::call::{Executed, GuestRequest};
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::ids::ShardId;
 
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
 use crate::guests::log_lines::GuestLog;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
@@ -150,7 +151,7 @@ impl FailureLog {
             | Code::ShardFunctionFailed => true,
             _ => false,
         };
-        if is_cluster_fault && matches!(call.kind, CallKind::Call | CallKind::Send) {
+        if is_cluster_fault && matches!(call.operation, Operation::Call | Operation::Send) {
             self.record(&FailureReport {
                 workload: workload.to_owned(),
                 shard: Some(shard),

@@ -25,13 +25,14 @@ use shardloom_api::calendar::now_unix_ms;
 use shardloom_host::SpanSink;
 use shardloom_objects::timers::is_internal;
 use shardloom_protocol::call::{GuestRequest, ReplySource};
+use shardloom_protocol::operation::Operation;
 
 use self::erased_keys::ErasedKeys;
 use self::failures::{FailureLog, FailureReport};
 use self::last_calls::{CallInfo, LastCalls};
 use self::traffic::{INTERVAL_S, Traffic};
 use super::outcome::{CallOutcome, STATUS_4XX, failure_outcome};
-use super::request::CallKind;
+use crate::calls::request::cause_of;
 use crate::problem::Code;
 use crate::telemetry::latencies::bucket_of;
 use crate::telemetry::traces::{CallSpan, TraceContext, Traces};
@@ -129,20 +130,21 @@ impl CallRecorder {
         records: &Arc<CallRecords>,
         workload: &Arc<Workload>,
         request: &GuestRequest,
-        kind: &CallKind,
+        operation: &Operation,
     ) -> CallRecorder {
-        let method = match kind {
-            CallKind::Timer(command) if !is_internal(&command.name) => &command.name,
+        let method = match operation {
+            Operation::Timer(command) if !is_internal(&command.name) => &command.name,
             _ => &request.method,
         };
-        let info = kind.cause().map(|cause| CallInfo::new(&workload.name, &request.key, cause, method));
+        let info =
+            cause_of(operation).map(|cause| CallInfo::new(&workload.name, &request.key, cause, method));
         let trace = records.traces.context_from_headers(&request.headers);
         let trace = trace.map(|context| TracePhases::new(context, None));
         CallRecorder {
             records: Arc::clone(records),
             workload: Arc::clone(workload),
             info,
-            is_application_call: kind.is_application_call(),
+            is_application_call: operation.is_application_call(),
             trace,
             erased: None,
         }

@@ -10,7 +10,11 @@ use bytes::Bytes;
 use opentelemetry::KeyValue;
 use parking_lot::Mutex;
 use shardloom_cluster::clock;
+use shardloom_control::level::FORWARDED_OPERATIONS;
 use shardloom_protocol::call::{Call, CallReply, Executed, GuestRequest};
+use shardloom_protocol::credentials::Credentials;
+use shardloom_protocol::operation::ForwardedOperation;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::peer::PeerReply;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::protocol::timing::Time;
@@ -23,8 +27,9 @@ use self::streams::forward_stream;
 use super::peer_clocks::UPDATE_AGE;
 use super::relays::{PeerPath, Relays};
 use super::{CallRouter, REJECTED_RETRY_DELAY, RouteState, RouteStep, ShardOwner, deadline_exceeded};
+use crate::access::Identity;
 use crate::calls::outcome::{CallLocation, CallResponse, to_wire};
-use crate::calls::request::{Attempt, CallKind, CallRequest};
+use crate::calls::request::{Attempt, CallRequest};
 use crate::cluster::ClusterClient;
 use crate::cluster::peers::PeerRequestError;
 use crate::problem::{Code, Problem};
@@ -139,13 +144,15 @@ impl<'a> ForwardAttempt<'a> {
             Ok(bytes) => bytes,
             Err(problem) => return RouteStep::Done(Err(problem)),
         };
-        let class = match &route_state.call.kind {
-            CallKind::Deliver(delivery) if delivery.bytes() > SMALL_BODY_BYTES_MAX => TrafficClass::Bulk,
-            CallKind::Replace(_) | CallKind::Restore(_) => TrafficClass::Bulk,
+        let class = match &route_state.call.operation {
+            Operation::Deliver(delivery) if delivery.bytes() > SMALL_BODY_BYTES_MAX => TrafficClass::Bulk,
+            Operation::Replace(_) | Operation::Restore(_) => TrafficClass::Bulk,
             _ => traffic_class(&route_state.call.request, replies_are_large(workload, self.owner.shard)),
         };
-        let (deadline, retry_copy) =
-            (route_state.call.deadline, route_state.call.kind.is_internal_query().then(|| bytes.clone()));
+        let (deadline, retry_copy) = (
+            route_state.call.deadline,
+            route_state.call.operation.is_internal_query().then(|| bytes.clone()),
+        );
         let send = |class, bytes| self.relays.send(self.cluster, self.path, class, bytes, deadline);
         let send_future = async {
             match (send(class, bytes).await, retry_copy) {
@@ -206,7 +213,17 @@ impl<'a> ForwardAttempt<'a> {
             request: Arc::clone(&route_state.call.request),
             limit: self.limit,
         };
-        route_state.call.kind.to_peer_request(call, &route_state.call.identity).encode().map_err(|error| {
+        let credentials = match &route_state.call.identity {
+            Identity::Client(credentials) => credentials.clone(),
+            Identity::Node(_) | Identity::ViaRemovedNode => Credentials::Nothing,
+        };
+        let forwarded =
+            ForwardedOperation { call, credentials, operation: route_state.call.operation.clone() };
+        let encoded = match self.cluster.view().format_level >= FORWARDED_OPERATIONS {
+            true => forwarded.encode(ForwardedOperation::into_request),
+            false => forwarded.encode(ForwardedOperation::into_level_11),
+        };
+        encoded.map_err(|error| {
             Problem::new(Code::Internal, format!("cannot forward the call: {error}")).executed(Executed::No)
         })
     }

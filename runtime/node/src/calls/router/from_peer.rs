@@ -6,6 +6,7 @@ use std::time::Duration;
 use shardloom_control::level::FormatLevel;
 use shardloom_protocol::call::{Call, CallReply};
 use shardloom_protocol::credentials::Credentials;
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::route::HopState;
 use tokio::time::Instant;
 
@@ -15,7 +16,7 @@ use crate::access::Identity;
 use crate::calls::lookup::lookup_workload;
 use crate::calls::outcome::{CallResponse, to_wire};
 use crate::calls::request::Attempt;
-use crate::calls::request::{CallKind, CallRequest, StreamedBodies};
+use crate::calls::request::{CallRequest, StreamedBodies};
 use crate::problem::{Code, Problem};
 use crate::view::View;
 
@@ -29,7 +30,7 @@ impl CallRouter {
     pub async fn handle_forwarded(
         &self,
         call: Call,
-        kind: CallKind,
+        operation: Operation,
         identity: Identity,
         bodies: Option<Arc<StreamedBodies>>,
     ) -> CallReply {
@@ -37,7 +38,7 @@ impl CallRouter {
         self.start_guard.fence(&call);
         // The calls that fill the node may be waiting for a handler's query (rule 39).
         let reserve = || self.in_flight.share_of(&call.workload).reserve(call.request.body.len() as u64);
-        let in_flight = (!kind.is_internal_query()).then(reserve).transpose();
+        let in_flight = (!operation.is_internal_query()).then(reserve).transpose();
         let in_flight = match in_flight.inspect_err(|problem| self.metrics.count_refusal(problem)) {
             Ok(in_flight) => in_flight.map(Arc::new),
             Err(problem) => return to_wire(Err(problem)),
@@ -92,7 +93,7 @@ impl CallRouter {
         let large = workload.activation == call.activation && replies_are_large(&workload, call.shard);
         let Call { id, request, limit, .. } = call;
         let call_request =
-            CallRequest { id, request, kind, identity, streamed_bodies: bodies, in_flight, deadline };
+            CallRequest { id, request, operation, identity, streamed_bodies: bodies, in_flight, deadline };
         let attempt = match limit {
             // A retry would have fenced it, so the call is new even if the shard has forgotten ids this old.
             Some(limit) if limit.retries == 0 => Attempt::First,

@@ -27,6 +27,7 @@ use shardloom_cluster::shards::serving::CallPermit;
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::peer::ComponentRole;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
@@ -54,7 +55,7 @@ use super::records::failed_functions::FailedFunctions;
 use super::records::failures::FailureLog;
 use super::records::version_counts::VersionCounts;
 use super::request::Attempt;
-use super::request::{CallKind, CallRequest, OpenRequest, RequestIds};
+use super::request::{CallRequest, OpenRequest, RequestIds};
 use super::slots::{ShardSlots, TaskStart};
 use super::start_guard::StartGuard;
 use super::state_handles::StateHandle;
@@ -262,7 +263,7 @@ impl CallRouter {
             self.records.failures.record_cluster_failure(workload, shard, &route_state.call, problem);
         }
         // The guest's HTTP requests may have been sent. The node itself repeats the other kinds of call.
-        let has_run = route_state.was_aborted && matches!(route_state.call.kind, CallKind::Call);
+        let has_run = route_state.was_aborted && matches!(route_state.call.operation, Operation::Call);
         result.map_err(|problem| match problem.executed {
             Executed::No if has_run => problem.executed(Executed::RolledBack),
             _ => problem,
@@ -291,7 +292,7 @@ impl CallRouter {
                 return Err(Problem::new(Code::Resharding, format!("{} {message}", workload.name)));
             }
             if workload.spec.state_scope == StateScope::Object
-                || matches!(route_state.call.kind, CallKind::Send)
+                || matches!(route_state.call.operation, Operation::Send)
             {
                 object_key::check(&route_state.call.request.key)?;
             }
@@ -562,20 +563,20 @@ async fn dispatch(
     if let Some(limit) = limit {
         start_deadline = start_deadline.min(now + limit.deadline.time.since(clock::now()));
     }
-    if flush_call::precedes(&call.kind) {
+    if flush_call::precedes(&call.operation) {
         // As an interrupt like the edit, so that no call between the two leaves new timeouts.
         slots.queue_flush(shard, workload, &call.request.key, true);
     }
     let (reply, mut outcome) = oneshot::channel();
     let cancel_handle = Arc::new(CancelHandle::new(call.clone()));
     let (query_guard, name) = match workload.spec.state_scope {
-        _ if call.kind.is_enqueue() => (None, TaskName::arrivals(&workload.name)),
+        _ if call.operation.is_enqueue() => (None, TaskName::arrivals(&workload.name)),
         _ if is_query(workload, call) => {
             let (query_guard, name) = slots.object_locks().register_query(
                 workload,
                 shard,
                 &call.request.key,
-                QueryTier::of(&call.kind),
+                QueryTier::of(&call.operation),
             );
             (Some(query_guard), name)
         }
@@ -585,7 +586,7 @@ async fn dispatch(
     let queued_call = QueuedCall {
         permit,
         id: call.id,
-        is_enqueue: call.kind.is_enqueue(),
+        is_enqueue: call.operation.is_enqueue(),
         is_interrupt: call.is_interrupt(&workload.spec),
         query: query_guard,
         request: OnceLock::new(),
@@ -651,8 +652,8 @@ async fn dispatch(
 /// A client's call has an async task to itself. The node's own calls share one, and would not run in
 /// parallel.
 fn task_start(call: &CallRequest) -> TaskStart {
-    match call.kind {
-        CallKind::Call if call.streamed_bodies.is_none() => TaskStart::Inline,
+    match call.operation {
+        Operation::Call if call.streamed_bodies.is_none() => TaskStart::Inline,
         _ => TaskStart::Spawned,
     }
 }
@@ -660,9 +661,9 @@ fn task_start(call: &CallRequest) -> TaskStart {
 /// Returns whether a call is read-only, either as a query or because its deploy declares the method
 /// read-only.
 fn is_query(workload: &Workload, call: &CallRequest) -> bool {
-    match call.kind {
-        CallKind::Call => workload.is_read_only(&call.request.method),
-        _ => call.kind.is_query(),
+    match call.operation {
+        Operation::Call => workload.is_read_only(&call.request.method),
+        _ => call.operation.is_query(),
     }
 }
 

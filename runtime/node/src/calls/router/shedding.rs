@@ -3,13 +3,14 @@
 use std::future::pending;
 
 use shardloom_protocol::live::QuerySource;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::ShardId;
 use tokio::time::Instant;
 
 use crate::calls::cancel_handle::CancelHandle;
 use crate::calls::overload::{Overload, QueuedCall, Scope};
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
 use crate::problem::Problem;
 use crate::view::Workload;
 
@@ -30,9 +31,9 @@ pub(super) async fn shed(
     handle: &CancelHandle<CallRequest>,
     queued_at: Instant,
 ) -> Problem {
-    let is_from_client = match &call.kind {
-        CallKind::Query(source) => **source == QuerySource::Client,
-        kind => matches!(kind, CallKind::Call),
+    let is_from_client = match &call.operation {
+        Operation::Query(source) => **source == QuerySource::Client,
+        operation => matches!(operation, Operation::Call),
     };
     if is_from_client && handle.is_queued() {
         let queued = QueuedCall {

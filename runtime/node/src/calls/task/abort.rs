@@ -59,7 +59,7 @@ impl CallContext<'_> {
         let _tracked = self.call.query.is_none().then(track);
         let is_superseded = async {
             tokio::select! {
-                () = interrupts.wait(), if !self.call.is_interrupt && !is_flush(&self.input.kind) => {}
+                () = interrupts.wait(), if !self.call.is_interrupt && !is_flush(&self.input.operation) => {}
                 () = cluster.wait_for(|view| !view.workloads.contains_key(&self.workload.name)) => {}
             }
             sleep(GRACE).await;

@@ -8,6 +8,7 @@ use std::time::Instant;
 use shardloom_cluster::shards::serving::CallPermit;
 use shardloom_objects::trace::TraceParent;
 use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::ids::Epoch;
 use shardloom_sharding::requests::attempts::StartLimit;
 use tokio::sync::oneshot;
@@ -19,7 +20,7 @@ use crate::access::AuthorizedRun;
 use crate::calls::cancel_handle::CancelHandle;
 use crate::calls::outcome::CallOutcome;
 use crate::calls::records::method_counts::MethodIndex;
-use crate::calls::request::{Attempt, CallKind, CallRequest};
+use crate::calls::request::{Attempt, CallRequest};
 use crate::calls::start_guard::StartGuard;
 use crate::calls::state_handles::StateHandle;
 use crate::telemetry::traces::CallSpan;
@@ -126,7 +127,7 @@ impl CallContext<'_> {
 
     /// Returns whether the call is a timer or a message.
     pub(super) fn is_stored(&self) -> bool {
-        matches!(self.input.kind, CallKind::Timer(_))
+        matches!(self.input.operation, Operation::Timer(_))
     }
 
     /// Returns the parent of the call's messages, timers and requests, if the call is traced.
@@ -154,9 +155,7 @@ impl CallContext<'_> {
     }
 }
 
-/// A call that has passed the access check. Only such a call runs a guest or executes its [kind].
-///
-/// [kind]: CallKind
+/// A call that has passed the access check. Only such a call runs a guest or executes its operation.
 pub(super) struct AuthorizedCall<'a> {
     pub(super) context: &'a CallContext<'a>,
     pub(super) run: AuthorizedRun,

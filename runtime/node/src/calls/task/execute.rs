@@ -1,4 +1,4 @@
-//! The steps of a started call: authorize, deduplicate, admit, clean up, then execute its kind.
+//! The steps of a started call: authorize, deduplicate, admit, clean up, then execute its operation.
 
 use std::sync::Arc;
 use std::time::Instant;
@@ -11,6 +11,7 @@ use shardloom_objects::sockets::{self, NewSocket};
 use shardloom_protocol::call::{CALLER, GuestReply, GuestRequest};
 use shardloom_protocol::live::SocketHook;
 use shardloom_protocol::objects::ObjectCommand;
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::rules::AllRules;
 
@@ -26,7 +27,7 @@ use crate::access::token_secret::contains_token;
 use crate::access::{AuthorizedRun, RunRequest, Trigger, check_access};
 use crate::admission::check_rate_limits;
 use crate::calls::outcome::{self, CallOutcome};
-use crate::calls::request::{Attempt, CallKind};
+use crate::calls::request::Attempt;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 use crate::view::View;
@@ -42,7 +43,7 @@ impl ShardTask {
     /// Executes one call. `cluster` is the view from when the call started.
     pub(super) async fn execute(&mut self, cx: &CallContext<'_>, cluster: &View) -> CallCompletion {
         let input = cx.input;
-        let trigger = input.kind.trigger(&input.request);
+        let trigger = input.operation.trigger(&input.request);
         let run = RunRequest::new(Arc::clone(cx.workload), trigger, input.request.target());
         let authorization = check_access(&input.identity, run.with_grants(cluster), &cluster.access);
         let request = match &authorization {
@@ -53,8 +54,8 @@ impl ShardTask {
         // stored replies here.
         let idempotent = IdempotentCall::from_request(&request)
             .filter(|_| authorization.is_ok() && cx.call.query.is_none());
-        let idempotent = match input.kind {
-            CallKind::Send => idempotent.map(IdempotentCall::deferred),
+        let idempotent = match input.operation {
+            Operation::Send => idempotent.map(IdempotentCall::deferred),
             _ => idempotent,
         };
         if let Some(completion) = deduplicate(cx, cluster, idempotent.as_ref()).await {
@@ -70,23 +71,23 @@ impl ShardTask {
         if move_delay.is_err() || cx.must_wait_for_flush() {
             return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
         }
-        if input.kind.is_rate_limited()
+        if input.operation.is_rate_limited()
             && !request.headers.iter().any(|(name, _)| name == COUNTED_HEADER)
             && let Err(problem) = check_rate_limits(&cx.services.limiter, &cx.run, cx.key())
         {
             return cx.reject(problem);
         }
         // Rare paths are boxed to keep the future of every call small.
-        if (matches!(trigger, Trigger::Client) || input.kind.is_internal_query())
+        if (matches!(trigger, Trigger::Client) || input.operation.is_internal_query())
             && !cx.is_placement_stable(cluster)
             && let Err(error) = Box::pin(cx.await_placement(cluster)).await
         {
             return cx.complete(Err(error), Ok(Ok(empty_reply())));
         }
         if let Some(query_guard) = &cx.call.query {
-            return match &input.kind {
-                CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
-                CallKind::Command(command) => Box::pin(self.run_command(cx, command)).await,
+            return match &input.operation {
+                Operation::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
+                Operation::Command(command) => Box::pin(self.run_command(cx, command)).await,
                 _ if cx.is_deadlock_probe() => cx.list_awaited(),
                 _ => Box::pin(self.run_query(cx, &request, &query_guard.object)).await,
             };
@@ -110,30 +111,30 @@ impl ShardTask {
             }
         }
 
-        if input.kind.is_edit() {
+        if input.operation.is_edit() {
             cx.services.residents.remove(&cx.workload.name, cx.key());
         }
         let view = cx.handle.view_for_key(cx.workload.spec.state_scope, cx.key(), expired_until);
         // Keep the guest's quota reservation until its writes are logged.
         let _reserved = Arc::clone(&view);
-        match &input.kind {
-            CallKind::Admin | CallKind::Call | CallKind::Socket(_) | CallKind::Query(_) => {
+        match &input.operation {
+            Operation::Admin | Operation::Call | Operation::Socket(_) | Operation::Query(_) => {
                 self.run_guest(cx, &request, view, idempotent).await
             }
-            CallKind::Timer(_) if is_flush(&input.kind) => Box::pin(self.flush(cx, view)).await,
-            CallKind::Timer(command) => Box::pin(self.handle_timer(cx, command, view)).await,
-            CallKind::SocketsClosed(closed_sockets) => {
+            Operation::Timer(_) if is_flush(&input.operation) => Box::pin(self.flush(cx, view)).await,
+            Operation::Timer(command) => Box::pin(self.handle_timer(cx, command, view)).await,
+            Operation::SocketsClosed(closed_sockets) => {
                 Box::pin(cx.handle_closed_sockets(closed_sockets)).await
             }
-            CallKind::EditRows(changes) => Box::pin(cx.edit_rows(changes)).await,
-            CallKind::Replace(rows) => Box::pin(cx.replace(rows)).await,
-            CallKind::Restore(request) => Box::pin(cx.restore(request)).await,
-            CallKind::Erase => Box::pin(cx.erase()).await,
-            CallKind::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
-            CallKind::Command(command) => Box::pin(self.run_command(cx, command)).await,
-            CallKind::Message(command) => Box::pin(cx.change_message(**command)).await,
-            CallKind::Deliver(delivery) => Box::pin(cx.deliver(delivery)).await,
-            CallKind::Send => Box::pin(cx.send(&request, idempotent)).await,
+            Operation::EditRows(changes) => Box::pin(cx.edit_rows(changes)).await,
+            Operation::Replace(rows) => Box::pin(cx.replace(rows)).await,
+            Operation::Restore(request) => Box::pin(cx.restore(request)).await,
+            Operation::Erase => Box::pin(cx.erase()).await,
+            Operation::Sql(command) => Box::pin(self.run_sql(cx, command)).await,
+            Operation::Command(command) => Box::pin(self.run_command(cx, command)).await,
+            Operation::Message(command) => Box::pin(cx.change_message(**command)).await,
+            Operation::Deliver(delivery) => Box::pin(cx.deliver(delivery)).await,
+            Operation::Send => Box::pin(cx.send(&request, idempotent)).await,
         }
     }
 
@@ -156,7 +157,7 @@ impl ShardTask {
         view: Arc<dyn StateView>,
         idempotent: Option<IdempotentCall>,
     ) -> CallCompletion {
-        if let CallKind::Socket(socket) = &cx.input.kind {
+        if let Operation::Socket(socket) = &cx.input.operation {
             match sockets::is_open(&*cx.handle.view, cx.key(), **socket) {
                 Ok(true) => {}
                 Ok(false) => return cx.fail(Problem::new(Code::Refused, "this WebSocket is already closed")),
@@ -172,7 +173,7 @@ impl ShardTask {
             return Box::pin(self.stream(cx, request, warm, streams, view)).await;
         }
         let mut guest_request = to_host_request(request);
-        if let CallKind::Socket(socket) = &cx.input.kind {
+        if let Operation::Socket(socket) = &cx.input.operation {
             guest_request.headers.push((FROM_HEADER.to_owned(), sockets::sender(socket.socket)));
             if SocketHook::from_headers(&request.headers) == Some(SocketHook::Connect) {
                 let (method, caller) = (request.target().to_owned(), cx.run.caller());
@@ -180,7 +181,7 @@ impl ShardTask {
                 guest_request.new_socket = Some(Box::new(socket));
             }
         }
-        if let CallKind::Admin = cx.input.kind {
+        if let Operation::Admin = cx.input.operation {
             guest_request.headers.push((FROM_HEADER.to_owned(), ADMIN_SENDER.to_owned()));
         }
         let is_preflight = guest_request.purpose != InvocationKind::Call;
@@ -276,7 +277,7 @@ pub(super) fn prepare_writes(
     }
     let mut writes =
         if writes.is_empty() { writes } else { scope_writes(cx.workload.spec.state_scope, key, writes) };
-    if let CallKind::Socket(socket) = &cx.input.kind {
+    if let Operation::Socket(socket) = &cx.input.operation {
         let (view, now) = (&*cx.handle.view, cx.cluster_time_ms_or_zero());
         match (SocketHook::from_headers(headers), sockets::when_closed(reply)) {
             (Some(SocketHook::Connect), _) => {

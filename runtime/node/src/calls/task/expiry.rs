@@ -4,13 +4,13 @@
 use shardloom_objects::erasure::Erasure;
 use shardloom_objects::sweep::Sweep;
 use shardloom_objects::timers::EXPIRY_TIMER_NAME;
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::call::CallContext;
 use super::query_lock::{ClientQueryGuard, ObjectLock, QueryTier, RunningCallGuard};
 use super::reply::empty_reply;
 use super::write::{CallChanges, HistoryMode};
-use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 
 /// Deletes expired values before a call. If there are too many for one batch, returns the expiry watermark:
@@ -30,7 +30,7 @@ pub(super) async fn expire_for_query<'a>(
     cx: &CallContext<'_>,
     object: &'a ObjectLock,
 ) -> Result<Option<ClientQueryGuard<'a>>, ShardWriteError> {
-    let tier = QueryTier::of(&cx.input.kind);
+    let tier = QueryTier::of(&cx.input.operation);
     let guard = match tier {
         QueryTier::Client => Some(object.lock_sweep().await),
         QueryTier::Internal if cx.handle.may_expire()? => object.lock_sweep_unless_queried().await,
@@ -51,7 +51,7 @@ async fn expire(cx: &CallContext<'_>) -> Result<Option<u64>, ShardWriteError> {
         return Ok(None);
     }
     let is_sweep_timer =
-        matches!(&cx.input.kind, CallKind::Timer(command) if command.name == EXPIRY_TIMER_NAME);
+        matches!(&cx.input.operation, Operation::Timer(command) if command.name == EXPIRY_TIMER_NAME);
     let values_max = if is_sweep_timer { Sweep::BACKGROUND_VALUES_MAX } else { Sweep::FOREGROUND_VALUES_MAX };
     let sweep = Sweep::new(cx.workload.spec.state_scope, cx.key(), values_max);
     // Nothing more expires until this node knows the cluster time.

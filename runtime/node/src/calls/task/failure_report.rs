@@ -4,6 +4,7 @@ use shardloom_api::location::CallCause;
 use shardloom_api::logs::Failure;
 use shardloom_host::{CallError, ErrorTail, Reply};
 use shardloom_protocol::call::{GuestFailure, GuestReply};
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::timers::{RunOutcome, TRIES_MAX};
 
 use super::ShardTask;
@@ -11,7 +12,8 @@ use super::warm_instance::GuestResult;
 use crate::calls::outcome::{self, CallOutcome};
 use crate::calls::records::failures::{FailureReport, new_id, request_failure, truncate_text};
 use crate::calls::records::version_counts::{SERVER_ERROR_STATUS_MIN, is_version_error};
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
+use crate::calls::request::cause_of;
 use crate::guests::log_lines::filter_backtrace;
 use crate::problem::Code;
 use crate::view::Workload;
@@ -139,9 +141,9 @@ impl ShardTask {
     ) -> Option<Box<FailureReport>> {
         let context = self.failure_context.take();
         // A failure of an operator's statement is not the version's, and must not roll back a canary.
-        let is_error =
-            is_version_error(outcome)? && !matches!(input.kind, CallKind::Sql(_) | CallKind::Command(_));
-        let is_late = is_late && matches!(input.kind, CallKind::Call);
+        let is_error = is_version_error(outcome)?
+            && !matches!(input.operation, Operation::Sql(_) | Operation::Command(_));
+        let is_late = is_late && matches!(input.operation, Operation::Call);
         if !is_error && !is_late && context.as_ref().is_none_or(|context| context.failed_attempt.is_none()) {
             return None;
         }
@@ -152,7 +154,7 @@ impl ShardTask {
                 CallOutcome::Failed(problem) => (problem.code.name(), problem.detail.clone()),
                 _ => (Code::DeadlineExceeded.name(), "the call finished after its deadline".to_owned()),
             };
-            let cause = input.kind.cause().unwrap_or(CallCause::Client);
+            let cause = cause_of(&input.operation).unwrap_or(CallCause::Client);
             (Failure { cause, ..request_failure(&input.request, name) }, reason)
         });
         let is_referenced = id.is_some() && failure.cause == CallCause::Client;

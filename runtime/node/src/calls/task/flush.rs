@@ -7,6 +7,7 @@ use shardloom_cluster::shards::serving::CallPermit;
 use shardloom_host::{Request, StateView};
 use shardloom_objects::object::scope_writes;
 use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::NodeId;
@@ -25,7 +26,7 @@ use super::write::CallChanges;
 use super::{QueuedCall, ShardTask};
 use crate::calls::cancel_handle::CancelHandle;
 use crate::calls::outcome::CallOutcome;
-use crate::calls::request::{Attempt, CallKind, CallRequest};
+use crate::calls::request::{Attempt, CallRequest};
 use crate::cluster::state::ShardWriteError;
 use crate::view::{WAKE_TIMER, Workload};
 
@@ -42,7 +43,8 @@ pub fn new_call(
 ) -> (QueuedCall, oneshot::Receiver<CallOutcome>) {
     let (key, method) = (key.to_owned(), String::new());
     let request = GuestRequest { key, method, headers: Vec::new(), body: Bytes::new(), http: None };
-    let kind = CallKind::Timer(Arc::new(TimerCommand { name: FLUSH_TIMER.into(), act: TimerAction::Fire }));
+    let operation =
+        Operation::Timer(Arc::new(TimerCommand { name: FLUSH_TIMER.into(), act: TimerAction::Fire }));
     // It may wait for a permit, and for the commits of a large write.
     let (now, (reply, outcome)) = (Instant::now(), oneshot::channel());
     let deadline = now + FLUSH_TIMEOUT * 4;
@@ -57,7 +59,9 @@ pub fn new_call(
         attempt: Attempt::First,
         deadline: deadline.into_std(),
         limit: None,
-        cancel_handle: Arc::new(CancelHandle::new(CallRequest::internal(id, request, kind, node, deadline))),
+        cancel_handle: Arc::new(CancelHandle::new(CallRequest::internal(
+            id, request, operation, node, deadline,
+        ))),
         reply,
         queued_at: now.into_std(),
         guest_finished_at: OnceLock::new(),
@@ -70,13 +74,13 @@ impl CallContext<'_> {
     /// Returns whether the call must be routed again, because its object is being flushed.
     pub(super) fn must_wait_for_flush(&self) -> bool {
         let (residents, holds) = (&self.services.residents, self.services.cluster.flush_holds());
-        let (name, kind) = (&self.workload.name, &self.input.kind);
+        let (name, operation) = (&self.workload.name, &self.input.operation);
         let is_exempt =
-            self.call.query.is_some() || self.call.is_enqueue || kind.is_edit() && !precedes(kind);
+            self.call.query.is_some() || self.call.is_enqueue || operation.is_edit() && !precedes(operation);
         if !residents.has_had_timeouts() || is_exempt || !holds.has_had_timeouts(name) {
             return false;
         }
-        if is_flush(kind) {
+        if is_flush(operation) {
             self.call.permit.hold_for_flush(name);
             return false;
         }
@@ -86,7 +90,7 @@ impl CallContext<'_> {
             return true;
         }
         let awaits_flush =
-            residents.awaits_flush(name, self.key(), Activation::of(self.workload), kind.is_edit());
+            residents.awaits_flush(name, self.key(), Activation::of(self.workload), operation.is_edit());
         if awaits_flush {
             holds.request_flush();
         }

@@ -17,13 +17,13 @@ use shardloom_objects::{StateError, StateView, Write, object_size};
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::history::{Moment, PastPage, PastRequest, PastState, PointCause, RestorePoints};
 use shardloom_protocol::objects::{CommitMode, RestoreAction};
+use shardloom_protocol::operation::Operation;
 
 use super::call::CallContext;
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
 use super::write::{CallChanges, HistoryMode};
 use crate::calls::history_writes::random_id;
-use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 
@@ -79,7 +79,8 @@ impl CallContext<'_> {
         let handle = self.handle;
         let _lock = handle.history.lock(self.key()).await;
         let shard_bytes = handle.view.history_bytes().await?;
-        let cause = if changes.has_migrated { PointCause::Migration } else { point_cause(&self.input.kind) };
+        let cause =
+            if changes.has_migrated { PointCause::Migration } else { point_cause(&self.input.operation) };
         let context = RecordContext {
             key: self.key(),
             coverage: handle.coverage()?.ok_or(ShardWriteError::Conflict)?,
@@ -118,7 +119,7 @@ impl CallContext<'_> {
                 self.wait_for_commit(handle.state.last_write_position()).await?;
             }
         }
-        let undo_point = point.filter(|_| context.cause.is_some() && self.input.kind.is_edit());
+        let undo_point = point.filter(|_| context.cause.is_some() && self.input.operation.is_edit());
         // If this reply is lost, the retry gets the stored one.
         let mut stored_reply = Cow::Borrowed(reply);
         if let Some(point) = undo_point {
@@ -227,16 +228,16 @@ impl CallContext<'_> {
     }
 }
 
-fn point_cause(kind: &CallKind) -> PointCause {
-    match kind {
-        CallKind::Restore(request) => match request.action {
+fn point_cause(operation: &Operation) -> PointCause {
+    match operation {
+        Operation::Restore(request) => match request.action {
             RestoreAction::Commit { mode: CommitMode::Migration { .. }, .. } => PointCause::Migration,
             _ => PointCause::Restore,
         },
-        CallKind::Replace(_) => PointCause::Restore,
+        Operation::Replace(_) => PointCause::Restore,
         // No other command changes an object.
-        CallKind::Command(_) => PointCause::Migration,
-        kind if kind.obeys_fence() => PointCause::Handler,
+        Operation::Command(_) => PointCause::Migration,
+        operation if operation.obeys_fence() => PointCause::Handler,
         _ => PointCause::Operator,
     }
 }

@@ -28,6 +28,7 @@ pub(crate) mod execute;
 mod expiry;
 pub(crate) mod failure_report;
 mod feed_rows;
+mod finish;
 pub mod flush;
 pub mod gate;
 mod history;
@@ -71,7 +72,6 @@ pub use self::call::FROM_HEADER;
 pub use self::call::QueuedCall;
 use self::call::{CallContext, CallParts, StoredCallRecord};
 use self::commit_latency::CommitLatency;
-use self::erasure::ErasureProgress;
 pub use self::erasure::ROWS_DELETED_HEADER;
 use self::failure_report::FailureContext;
 use self::gate::{GatedReply, LogEffect, OutputGate};
@@ -91,7 +91,7 @@ use super::records::loads::LoadCounter;
 use super::records::method_counts::MethodIndex;
 use super::records::version_counts::{CallTracker, VersionCounters, VersionCounts};
 use super::records::{CallRecorder, CallRecords};
-use super::request::{Attempt, CallKind, CallRequest};
+use super::request::{Attempt, CallRequest};
 use super::start_guard::StartGuard;
 use super::state_handles::{StateHandle, StateHandles};
 use crate::admission::KeyLimiter;
@@ -339,7 +339,7 @@ impl ShardTask {
             let _ = call.reply.send(CallOutcome::Failed(problem));
             return abandoned_count + 1;
         }
-        let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.kind);
+        let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.operation);
         let mut tracker = self.track_call(&workload, recorder, started_at);
         let (parts, stored) = (CallParts::default(), OnceLock::new());
         let cx =
@@ -354,26 +354,16 @@ impl ShardTask {
         cx.account_for_parts(&mut completion);
         let CallCompletion { mut outcome, log_effect, upto } = completion;
         self.record_load(&cx, log_effect, cpu);
-        if matches!(log_effect, LogEffect::Appended) && !call.is_enqueue && handle.may_have_erasures() {
-            let mut steps = Box::pin(erasure::run_before_reply(&cx));
-            let (progress, finished_count) = gate.release_while(steps.as_mut()).await;
+        if log_effect == LogEffect::Appended && cx.may_have_unfinished_writes() {
+            let mut steps = Box::pin(cx.finish_writes(&mut outcome));
+            let (has_erased, finished_count) = gate.release_while(steps.as_mut()).await;
             released_count += finished_count;
-            if matches!(input.kind, CallKind::Erase) {
-                progress.report_in(&mut outcome);
-            }
-            if progress != ErasureProgress::NotMarked {
+            if has_erased {
                 tracker.recorder.record_erasure(&input.request.key);
                 self.load.forget(&workload.name, &input.request.key);
             }
         }
-        if log_effect == LogEffect::Appended && !call.is_enqueue && handle.is_patching(cx.key()) == Ok(true) {
-            released_count += gate.release_while(Box::pin(cx.apply_patch()).as_mut()).await.1;
-        }
-        if let (Some(point), CallOutcome::Ran { answer: Ok(reply), .. }) =
-            (call.restore_point.get(), &mut outcome)
-        {
-            reply.headers.push((RESTORE_POINT_HEADER.to_owned(), point.to_string()));
-        }
+        cx.report_restore_point(&mut outcome);
         self.gate = gate;
         if let CallOutcome::Ran { answer, .. } = &outcome {
             self.reply_bytes = answer.as_ref().map_or(0, |reply| reply.body.len());
@@ -412,7 +402,7 @@ impl ShardTask {
 
     /// Adds a call to the shard's load. Internal and operators' work adds only its CPU time.
     fn record_load(&self, cx: &CallContext<'_>, log_effect: LogEffect, cpu: Duration) {
-        let (key, usage) = match cx.input.kind.is_application_call() {
+        let (key, usage) = match cx.input.operation.is_application_call() {
             true => (Some(cx.key()), Usage::call(log_effect == LogEffect::Appended, cpu)),
             false => (None, Usage::cpu(cpu)),
         };

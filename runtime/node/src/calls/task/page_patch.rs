@@ -57,7 +57,7 @@ impl CallContext<'_> {
     /// it.
     pub(super) async fn lock_for_query<'a>(&self, object: &'a ObjectLock) -> RwLockReadGuard<'a, ()> {
         loop {
-            let guard = object.read(QueryTier::of(&self.input.kind)).await;
+            let guard = object.read(QueryTier::of(&self.input.operation)).await;
             if self.handle.is_patching(self.key()) != Ok(true) || Instant::now() >= self.call.deadline {
                 return guard;
             }

@@ -12,6 +12,7 @@ use shardloom_objects::erasure;
 use shardloom_objects::timers::TimerName;
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::live::ObjectName;
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::ids::Position;
 use shardloom_sharding::protocol::messages::ShardEpoch;
 
@@ -26,7 +27,6 @@ use super::write::CallChanges;
 use crate::calls::call_chain::{self, WaitingCaller};
 use crate::calls::follow_up::object_calls::{AWAITED_METHOD, OutgoingCall, ReplySender};
 use crate::calls::outcome::{CallOutcome, failure_problem};
-use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 use crate::problem::{Code, Problem};
 
@@ -55,8 +55,8 @@ impl CallContext<'_> {
         if erasure::requested_key(&writes).is_some() {
             return Err(ShardWriteError::ReadOnly("a part of a call cannot erase its object".to_owned()));
         }
-        let changes_timer = match &self.input.kind {
-            CallKind::Timer(command) => {
+        let changes_timer = match &self.input.operation {
+            Operation::Timer(command) => {
                 let row = TimerName { key: self.key(), name: &command.name }.write(None)?.key;
                 writes.iter().any(|write| write.key == row)
             }
@@ -142,9 +142,9 @@ impl CallContext<'_> {
 
     /// Makes planned moves wait for the call if it may commit in parts, while the result lives (rule 22).
     pub(super) fn delay_moves(&self) -> Result<Option<SuspendedCallGuard<'_>>, ImminentMove> {
-        let kind = &self.input.kind;
-        let is_event = matches!(kind, CallKind::Call | CallKind::Socket(_) | CallKind::Timer(_));
-        if !self.is_resident() || !is_event || is_flush(kind) {
+        let operation = &self.input.operation;
+        let is_event = matches!(operation, Operation::Call | Operation::Socket(_) | Operation::Timer(_));
+        if !self.is_resident() || !is_event || is_flush(operation) {
             return Ok(None);
         }
         let callers = call_chain::callers(&self.input.request.headers).map(|caller| caller.shard);
@@ -155,7 +155,7 @@ impl CallContext<'_> {
     /// Returns whether the call is a node's search for a deadlock.
     pub(super) fn is_deadlock_probe(&self) -> bool {
         self.input.request.method == AWAITED_METHOD
-            && self.input.kind.is_internal_query()
+            && self.input.operation.is_internal_query()
             && self.workload.spec.has_durable_objects()
     }
 

@@ -12,13 +12,13 @@ use shardloom_control::ControlCommand;
 use shardloom_control::operations::SetMovable;
 use shardloom_objects::inbox;
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::placement::KeyPlacement;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::CallContext;
 use crate::access::{ClusterAction, Identity, check_access};
 use crate::calls::lookup::shard_by_function;
-use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 use crate::view::View;
 
@@ -84,9 +84,9 @@ impl CallContext<'_> {
 
     /// Returns whether `function` maps all keys for which the call writes to the call's shard.
     async fn is_placed_here(&self, view: &View, function: Option<Digest>) -> bool {
-        let keys = match &self.input.kind {
+        let keys = match &self.input.operation {
             // An undecodable delivery is rejected before it writes.
-            CallKind::Deliver(delivery) => inbox::destination_keys(delivery).unwrap_or_default(),
+            Operation::Deliver(delivery) => inbox::destination_keys(delivery).unwrap_or_default(),
             _ => [self.key().to_owned()].into(),
         };
         for key in keys {

@@ -14,6 +14,7 @@ use shardloom_objects::queries::{QUERY_REPLY_BYTES_MAX, reply_gate, sender};
 use shardloom_objects::timers::with_timer_index;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
 use shardloom_protocol::live::{CURSOR_HEADER, EventId, ObjectName, QuerySource};
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{NodeId, Position};
 use shardloom_sharding::protocol::rules::AllRules;
@@ -28,7 +29,7 @@ use super::reply::empty_reply;
 use super::warm_instance::{GuestRun, to_host_request};
 use super::write::WriteOrder;
 use crate::calls::outcome::CallOutcome;
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
 use crate::calls::state_handles::StateHandle;
 use crate::cluster::state::{ShardWriteError, to_changes};
 use crate::view::Workload;
@@ -53,8 +54,8 @@ impl ShardTask {
         object: &ObjectLock,
     ) -> CallCompletion {
         let (workload, input) = (cx.workload, cx.input);
-        let query = match &input.kind {
-            CallKind::Query(query) => query,
+        let query = match &input.operation {
+            Operation::Query(query) => query,
             _ => &QuerySource::Client,
         };
         let complete_with_error = |error| cx.complete(Err(error), Ok(Ok(empty_reply())));
@@ -157,15 +158,15 @@ pub(super) fn query_view(
 /// Checks that a query wrote nothing and that its reply fits the limits.
 fn check_reply(input: &CallRequest, reply: &GuestReply, has_written: bool) -> Result<(), ShardWriteError> {
     let (method, bytes) = (&input.request.method, reply.body.len());
-    let message = match &input.kind {
-        CallKind::Call if has_written => read_only_message(method),
+    let message = match &input.operation {
+        Operation::Call if has_written => read_only_message(method),
         _ if has_written => {
             format!(
                 "{:?} tried to write, but queries are read-only: call it with POST",
                 input.request.target()
             )
         }
-        kind if kind.is_internal_query() && bytes > QUERY_REPLY_BYTES_MAX => {
+        operation if operation.is_internal_query() && bytes > QUERY_REPLY_BYTES_MAX => {
             format!("the reply is {bytes} bytes long; the limit for this query is {QUERY_REPLY_BYTES_MAX}")
         }
         _ => return input.reserve_reply(reply),

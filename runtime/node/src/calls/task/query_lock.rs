@@ -14,12 +14,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::tasks::TaskName;
 use tokio::sync::{MutexGuard, Notify, OwnedRwLockWriteGuard, RwLock, RwLockReadGuard};
 
-use crate::calls::request::CallKind;
 use crate::view::Workload;
 
 /// The maximum number of concurrent queries per object and tier: as many CPUs as a node can spare for one
@@ -36,8 +36,8 @@ pub enum QueryTier {
 }
 
 impl QueryTier {
-    pub fn of(kind: &CallKind) -> QueryTier {
-        if kind.is_internal_query() { QueryTier::Internal } else { QueryTier::Client }
+    pub fn of(operation: &Operation) -> QueryTier {
+        if operation.is_internal_query() { QueryTier::Internal } else { QueryTier::Client }
     }
 }
 

@@ -11,6 +11,7 @@ use shardloom_objects::staged_restore::{
 use shardloom_objects::timers::RESTORING;
 use shardloom_protocol::call::GuestReply;
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::call::{AuthorizedCall, CallContext};
@@ -18,7 +19,6 @@ use super::erasure::idempotency_record_writes;
 use super::gate::LogEffect;
 use super::reply::{CallCompletion, empty_reply};
 use super::write::{CallChanges, HistoryMode};
-use crate::calls::request::CallKind;
 use crate::cluster::state::ShardWriteError;
 use crate::guests;
 use crate::problem::{Code, Problem};
@@ -148,10 +148,10 @@ impl AuthorizedCall<'_> {
 /// and fails while its object's inbox is closed.
 pub(super) async fn finish_switch(cx: &CallContext<'_>) -> Result<(), ShardWriteError> {
     let (view, key) = (&*cx.handle.view, cx.key());
-    match &cx.input.kind {
+    match &cx.input.operation {
         // These run the steps themselves, and return in between.
-        CallKind::Restore(_) => {}
-        CallKind::Timer(command) if command.name == RESTORING => {}
+        Operation::Restore(_) => {}
+        Operation::Timer(command) if command.name == RESTORING => {}
         _ if cx.call.is_enqueue => check_inbox_open(view, key)?,
         _ => {
             while cx.handle.is_switching(key)? {

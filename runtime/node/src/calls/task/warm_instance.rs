@@ -11,6 +11,7 @@ use shardloom_host::{
     RecipientError, Recipients, Request, SharedLog, StateView, TimeoutKind, Write,
 };
 use shardloom_protocol::call::{GuestFailure, GuestReply, GuestRequest};
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::trailers;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, Position};
@@ -28,7 +29,6 @@ use super::residents::last_call::{LastCall, Timeouts};
 use crate::calls::failure_codes;
 use crate::calls::other_objects::GuestEgress;
 use crate::calls::outcome::{self, Waiter};
-use crate::calls::request::CallKind;
 use crate::calls::state_handles::StateHandle;
 use crate::cluster::state::ShardWriteError;
 use crate::guests;
@@ -183,7 +183,7 @@ impl ShardTask {
         if is_query {
             deadline = deadline.min(started + QUERY_TIMEOUT);
         }
-        if is_flush(&cx.input.kind) {
+        if is_flush(&cx.input.operation) {
             deadline = deadline.min(started + FLUSH_TIMEOUT);
         }
         // A single-use instance can stop at the caller's deadline, so the caller learns the outcome of its
@@ -192,9 +192,9 @@ impl ShardTask {
         if uses_caller_deadline {
             deadline = caller_deadline;
         }
-        let waiter = match cx.input.kind {
+        let waiter = match cx.input.operation {
             _ if is_query => Waiter::Query,
-            CallKind::Call if request.http.is_some() => Waiter::HttpClient,
+            Operation::Call if request.http.is_some() => Waiter::HttpClient,
             _ => Waiter::Other,
         };
         translate_sender(&cx.run, &mut request);

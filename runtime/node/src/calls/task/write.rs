@@ -222,7 +222,7 @@ impl CallContext<'_> {
         let request = if reply.is_some() { self.call.id } else { 0 };
         let growth = self.handle.view.feed_and_staging_growth(&changes)?;
         // Other batches only stage or clean up rows that no read returns.
-        let obeys_fence = reply.is_some() && self.call.query.is_none() && self.input.kind.obeys_fence();
+        let obeys_fence = reply.is_some() && self.call.query.is_none() && self.input.operation.obeys_fence();
         let is_fenced = |view: &View| obeys_fence && view.fences.covers(&self.call.workload.name);
         let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
         let (view_changes, mut exclusive) = (self.services.cluster.changed(), None);

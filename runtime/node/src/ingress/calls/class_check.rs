@@ -4,11 +4,12 @@
 use std::sync::Arc;
 
 use shardloom_protocol::call::{Executed, ReplySource};
+use shardloom_protocol::operation::Operation;
 
 use super::interrupt::run_check;
 use super::route_call;
 use crate::calls::outcome::{CallResponse, failure_problem};
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
 use crate::calls::task::execute::COUNTED_HEADER;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -45,7 +46,7 @@ pub(super) async fn send(
 
 /// Returns whether [`authorize_replay`] must see the response to a call.
 pub(super) fn is_replay(call: &CallRequest, response: &CallResponse) -> bool {
-    matches!(call.kind, CallKind::Call) && response.location.reply_source == ReplySource::Before
+    matches!(call.operation, Operation::Call) && response.location.reply_source == ReplySource::Before
 }
 
 /// Fails unless the class would accept the call now. The call was executed in any case.

@@ -6,10 +6,11 @@ use std::sync::Arc;
 use shardloom_objects::sockets;
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::live::{QuerySource, SocketHook, SocketId};
+use shardloom_protocol::operation::Operation;
 
 use super::route_call;
 use crate::calls::outcome::CallResponse;
-use crate::calls::request::{CHECKED_INTERRUPT_HEADER, CallKind, CallRequest};
+use crate::calls::request::{CHECKED_INTERRUPT_HEADER, CallRequest};
 use crate::calls::task::FROM_HEADER;
 use crate::problem::Problem;
 use crate::server::NodeServer;
@@ -35,9 +36,9 @@ pub(super) async fn check(
     bearer: Option<&[u8]>,
     call: &mut CallRequest,
 ) -> Option<Result<CallResponse, Problem>> {
-    let socket = match &call.kind {
-        CallKind::Call => None,
-        CallKind::Socket(context)
+    let socket = match &call.operation {
+        Operation::Call => None,
+        Operation::Socket(context)
             if SocketHook::from_headers(&call.request.headers) == Some(SocketHook::Message) =>
         {
             Some(context.socket)
@@ -64,9 +65,9 @@ pub(super) async fn run_check(
     socket: Option<SocketId>,
 ) -> Result<CallResponse, Problem> {
     let open_query = server.router.register_call();
-    let kind = CallKind::Query(Arc::new(QuerySource::Client));
+    let operation = Operation::Query(Arc::new(QuerySource::Client));
     // The query's reply must not count against the call's reservation.
-    let mut query = CallRequest { id: open_query.id(), kind, in_flight: None, ..call.clone() };
+    let mut query = CallRequest { id: open_query.id(), operation, in_flight: None, ..call.clone() };
     Arc::make_mut(&mut query.request).headers.extend(check_headers(socket));
     route_call(server, version, None, bearer, query).await
 }

@@ -18,13 +18,13 @@ use shardloom_protocol::call::Executed;
 use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::messages::SentStatus;
+use shardloom_protocol::operation::Operation;
 use tokio::time::Instant;
 
 use super::web::key;
 use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond, workload_name};
 use crate::access::{RunRequest, Trigger, check_access};
 use crate::calls::message_ids;
-use crate::calls::request::CallKind;
 use crate::ingress::admin_request::{AdminRequest, parse_query};
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::ingress::forwarded;
@@ -37,7 +37,7 @@ use crate::server::NodeServer;
 pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
     let started = Instant::now();
     let target = match CallTarget::parse(&request, SEND_PREFIX, &server.limits) {
-        Ok(target) => CallTarget { kind: CallKind::Send, ..target },
+        Ok(target) => CallTarget { operation: Operation::Send, ..target },
         Err(problem) => return problem.into_response(),
     };
     let (workload, key) = (target.workload.clone(), target.key.clone());

@@ -36,6 +36,7 @@ use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::live::PARAMS_HEADER;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::trailers::{append_trailers, take_trailers};
 use tokio::time::{Instant, timeout_at};
 
@@ -50,7 +51,7 @@ use crate::calls::outcome::{CallResponse, failure_outcome, failure_problem};
 use crate::calls::overload::Scope;
 use crate::calls::records::current_interval;
 use crate::calls::records::version_counts::SERVER_ERROR_STATUS_MIN;
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
 use crate::config::limits::{Limits, Timings};
 use crate::ingress::paths::CALL_PREFIX;
 use crate::problem::{Code, INVALID_TOKEN, Problem};
@@ -89,7 +90,7 @@ pub(crate) struct CallTarget {
     pub(super) key_from: Option<KeyFrom>,
     /// The request target, for wasi:http components.
     pub(super) http: Option<HttpTarget>,
-    pub(super) kind: CallKind,
+    pub(super) operation: Operation,
     /// Headers that the node adds for the guest, such as those that say how the request reached the node.
     pub(super) forwarded_headers: Vec<(String, String)>,
     /// Whether the request looks like a CORS preflight, which carries no credentials.
@@ -149,7 +150,7 @@ impl CallTarget {
             method: query.method,
             key_from: None,
             http: None,
-            kind: CallKind::Call,
+            operation: Operation::Call,
             forwarded_headers: Vec::from_iter(
                 (!params.is_empty()).then(|| (PARAMS_HEADER.to_owned(), params.join("&"))),
             ),
@@ -232,7 +233,7 @@ pub(super) async fn execute(
     };
     match (workload.spec.http.is_some(), target.http.is_some()) {
         // A message to a wasi:http component uses its method as the path.
-        _ if matches!(target.kind, CallKind::Send) => {}
+        _ if matches!(target.operation, Operation::Send) => {}
         (true, false) => {
             check_not_gateway(workload)?;
             let message = format!("{0} is an HTTP component: send requests to /w/{0}/", target.workload);
@@ -264,12 +265,12 @@ pub(super) async fn execute(
     // Upload time depends on the caller's connection, so the call's timeout starts after the body has
     // arrived.
     let deadline = Instant::now() + call_timeout;
-    let CallTarget { workload, key, key_from, method, http, kind, .. } = target;
+    let CallTarget { workload, key, key_from, method, http, operation, .. } = target;
     if http.is_some() && has_body {
         // The body is now fully buffered, whatever its transfer encoding was.
         guest_headers.push((header::CONTENT_LENGTH.as_str().to_owned(), body.len().to_string()));
     }
-    if http.is_some() && matches!(kind, CallKind::Call) {
+    if http.is_some() && matches!(operation, Operation::Call) {
         append_trailers(&mut guest_headers, trailers);
     }
     let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
@@ -278,7 +279,7 @@ pub(super) async fn execute(
     let mut call = CallRequest {
         id: open_call.id(),
         request: Arc::new(request),
-        kind,
+        operation,
         identity,
         streamed_bodies: None,
         in_flight: Some(Arc::new(reservation)),
@@ -291,7 +292,7 @@ pub(super) async fn execute(
     }
     let result = match rejection {
         Some(rejection) => rejection,
-        None if matches!(call.kind, CallKind::Send) => {
+        None if matches!(call.operation, Operation::Send) => {
             Box::pin(class_check::send(server, version, bearer, call)).await
         }
         None => match route_call(server, version, key_from.as_ref(), bearer, call.clone()).await {

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::Request;
 use shardloom_protocol::durable_objects::worker_of;
 use shardloom_protocol::gateway::GatewayCaller;
+use shardloom_protocol::operation::Operation;
 use shardloom_threads::run_on_call_threads;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -14,7 +15,6 @@ use tokio::time::Instant;
 use super::{CallTarget, check_key, execute, record_metrics};
 use crate::calls::follow_up::object_calls::OutgoingCall;
 use crate::calls::outcome::failure_problem;
-use crate::calls::request::CallKind;
 use crate::objects::deadlock;
 use crate::problem::Problem;
 use crate::server::NodeServer;
@@ -70,7 +70,7 @@ async fn call_object(server: &NodeServer, call: OutgoingCall) -> Result<Vec<u8>,
         method,
         key_from: None,
         http: None,
-        kind: CallKind::Call,
+        operation: Operation::Call,
         forwarded_headers: headers,
         is_preflight: false,
         is_loopback: false,

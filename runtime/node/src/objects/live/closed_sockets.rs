@@ -10,11 +10,11 @@ use shardloom_objects::sockets::{self, CLOSES_PER_BATCH_MAX};
 use shardloom_objects::timer_scheduler::WorkloadShard;
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::live::{CloseFrame, ClosedSockets, ObjectName, SocketId};
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::peer::rpc;
 use shardloom_sharding::ids::NodeId;
 
 use super::request::request;
-use crate::calls::request::CallKind;
 use crate::objects::internal_call;
 use crate::server::NodeServer;
 
@@ -28,8 +28,8 @@ pub async fn notify_closed(
     let headers = Vec::from_iter(frame.map(sockets::close_header));
     let request = GuestRequest { key, method: String::new(), headers, body: Bytes::new(), http: None };
     let timeout = Duration::from_millis(server.timings.call_default_ms);
-    let kind = CallKind::SocketsClosed(Arc::new(ClosedSockets::Noticed(socket)));
-    if let Err(problem) = internal_call::send(server, &workload, request, kind, timeout).await {
+    let operation = Operation::SocketsClosed(Arc::new(ClosedSockets::Noticed(socket)));
+    if let Err(problem) = internal_call::send(server, &workload, request, operation, timeout).await {
         tracing::debug!(%socket, problem.detail, "failed to notify the owner of a closed WebSocket");
     }
 }

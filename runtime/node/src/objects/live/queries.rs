@@ -7,13 +7,14 @@ use http::uri::PathAndQuery;
 use shardloom_host::{GuestQuery, GuestQueryError};
 use shardloom_protocol::call::{GuestRequest, HttpTarget};
 use shardloom_protocol::live::{ObjectName, QuerySource};
+use shardloom_protocol::operation::Operation;
 use shardloom_threads::run_on_call_threads;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::calls::outcome::failure_problem;
 use crate::calls::records::failures::truncate_text;
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
 use crate::calls::task::{QUERY_TIMEOUT, http_target};
 use crate::server::NodeServer;
 
@@ -65,8 +66,8 @@ pub async fn query_object(
     };
     let open_call = server.router.register_call();
     let request = GuestRequest { key, method, headers: Vec::new(), body, http };
-    let (kind, deadline) = (CallKind::Query(Arc::new(origin)), Instant::now() + QUERY_TIMEOUT);
-    let call = CallRequest::internal(open_call.id(), request, kind, view.this_node, deadline);
+    let (operation, deadline) = (Operation::Query(Arc::new(origin)), Instant::now() + QUERY_TIMEOUT);
+    let call = CallRequest::internal(open_call.id(), request, operation, view.this_node, deadline);
     let response = server
         .router
         .call(&workload, None, call)

@@ -11,12 +11,13 @@ use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::outbox::{self, DeliveryBatch, MessageNamer, UNROUTABLE};
 use shardloom_objects::timer_scheduler::WorkloadShard;
 use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::operation::Operation;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::Instant;
 
 use crate::calls::lookup::{ShardLookupError, shard_of};
-use crate::calls::request::{CallKind, CallRequest};
+use crate::calls::request::CallRequest;
 use crate::calls::state_handles::StateHandle;
 use crate::cluster::state::{ShardWriteError, batch, to_changes};
 use crate::problem::Code;
@@ -160,11 +161,11 @@ async fn send(
         body: Bytes::new(),
         http: None,
     };
-    let kind = CallKind::Deliver(Arc::new(message_batch.delivery()));
+    let operation = Operation::Deliver(Arc::new(message_batch.delivery()));
     let call_request = CallRequest::internal(
         open_call.id(),
         request,
-        kind,
+        operation,
         view.this_node,
         Instant::now() + DELIVERY_TIMEOUT,
     );

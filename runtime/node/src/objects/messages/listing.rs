@@ -9,12 +9,12 @@ use shardloom_host::StateError;
 use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, decode, parse_inbox_row, row};
 use shardloom_objects::waits::InboxStatus;
 use shardloom_protocol::messages::{ListedMessage, MessageAction, MessageCommand, MessagesRequest};
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::peer::{NodePage, rpc};
 use shardloom_protocol::waits::WaitReason;
 use shardloom_sharding::ids::NodeId;
 
 use crate::access::AuthorizedAction;
-use crate::calls::request::CallKind;
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escape;
 use crate::objects::internal_call::{self, QueuedChange};
@@ -116,10 +116,10 @@ pub async fn change(
     workload: &str,
     change: MessageChange,
 ) -> Result<MessageAck, Problem> {
-    let kind = call_kind(&change)?;
+    let operation = to_operation(&change)?;
     let description =
         format!("{} the message {} for {:?} in {workload}", change.act, change.number, change.key);
-    internal_call::run_audited(server, authorization, description, workload, &change.key, kind)
+    internal_call::run_audited(server, authorization, description, workload, &change.key, operation)
         .await
         .map(|_| MessageAck {})
 }
@@ -133,18 +133,18 @@ pub async fn change_many(
     changes: Vec<MessageChange>,
 ) -> Result<usize, Problem> {
     internal_call::check_change_count(changes.len(), "message")?;
-    let changes = changes
-        .iter()
-        .map(|change| Ok(QueuedChange { key: &change.key, act: change.act, kind: call_kind(change)? }));
+    let changes = changes.iter().map(|change| {
+        Ok(QueuedChange { key: &change.key, act: change.act, operation: to_operation(change)? })
+    });
     let changes = changes.collect::<Result<_, Problem>>()?;
     internal_call::apply_changes(server, authorization, workload, "message", changes).await
 }
 
-fn call_kind(change: &MessageChange) -> Result<CallKind, Problem> {
+fn to_operation(change: &MessageChange) -> Result<Operation, Problem> {
     let action = match change.act {
         Act::Run => MessageAction::RunAgain,
         Act::Drop => MessageAction::Drop,
         Act::Unknown => return Err(Problem::new(Code::BadRequest, "`act` must be `run` or `drop`")),
     };
-    Ok(CallKind::Message(Arc::new(MessageCommand { number: change.number, act: action })))
+    Ok(Operation::Message(Arc::new(MessageCommand { number: change.number, act: action })))
 }

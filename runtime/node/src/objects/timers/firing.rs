@@ -13,12 +13,12 @@ use shardloom_objects::timer_scan::{TimerPage, TimerScan};
 use shardloom_objects::timer_scheduler::{SchedulerCommand, SchedulerEvent, WorkloadShard};
 use shardloom_objects::timers::{SOCKETS, parse_due_row};
 use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
 use shardloom_sharding::ids::ShardId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::calls::request::CallKind;
 use crate::calls::request::CallRequest;
 use crate::calls::router::RouteStep;
 use crate::calls::task::call_duration_max;
@@ -262,16 +262,17 @@ async fn fire(server: &NodeServer, location: &WorkloadShard, row: &[u8]) -> bool
         body: Bytes::new(),
         http: None,
     };
-    let kind = match timer.name {
+    let operation = match timer.name {
         // Contact the other nodes before entering the call queue, so that no call waits for them.
         SOCKETS => match Box::pin(closed_sockets::find_closed(server, location, timer.key)).await {
-            Some(closed_sockets) => CallKind::SocketsClosed(Arc::new(closed_sockets)),
+            Some(closed_sockets) => Operation::SocketsClosed(Arc::new(closed_sockets)),
             None => return false,
         },
-        name => CallKind::Timer(Arc::new(TimerCommand { name: name.to_owned(), act: TimerAction::Fire })),
+        name => Operation::Timer(Arc::new(TimerCommand { name: name.to_owned(), act: TimerAction::Fire })),
     };
     let deadline = Instant::now() + call_duration_max(&workload.on_shard(location.shard));
-    let call_request = CallRequest::internal(server.router.new_id(), request, kind, view.this_node, deadline);
+    let call_request =
+        CallRequest::internal(server.router.new_id(), request, operation, view.this_node, deadline);
     let outcome = server.router.run_local(location.shard, workload, &call_request).await;
     matches!(outcome, RouteStep::Done(Ok(answer)) if answer.result.is_ok())
 }

@@ -7,11 +7,11 @@ use shardloom_host::StateError;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{DEAD_LETTER, Timer, TimerName, is_internal};
 use shardloom_objects::waits::ShardConditions;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::peer::{NodePage, rpc};
 use shardloom_protocol::timers::{ListedTimer, TimerAction, TimerCommand, TimersRequest};
 
 use crate::access::AuthorizedAction;
-use crate::calls::request::CallKind;
 use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escape;
 use crate::objects::internal_call::{self, QueuedChange};
@@ -113,9 +113,9 @@ pub async fn change(
     workload: &str,
     change: TimerChange,
 ) -> Result<TimerAck, Problem> {
-    let kind = call_kind(&change)?;
+    let operation = to_operation(&change)?;
     let description = format!("{} the timer {:?} of {:?} in {workload}", change.act, change.name, change.key);
-    internal_call::run_audited(server, authorization, description, workload, &change.key, kind)
+    internal_call::run_audited(server, authorization, description, workload, &change.key, operation)
         .await
         .map(|_| TimerAck {})
 }
@@ -129,14 +129,15 @@ pub async fn change_many(
     changes: Vec<TimerChange>,
 ) -> Result<usize, Problem> {
     internal_call::check_change_count(changes.len(), "timer")?;
-    let kinds = changes.iter().map(call_kind).collect::<Result<Vec<_>, _>>()?;
+    let kinds = changes.iter().map(to_operation).collect::<Result<Vec<_>, _>>()?;
     let changes = changes.iter().zip(kinds);
-    let changes =
-        changes.map(|(change, kind)| QueuedChange { key: &change.key, act: change.act, kind }).collect();
+    let changes = changes
+        .map(|(change, operation)| QueuedChange { key: &change.key, act: change.act, operation })
+        .collect();
     internal_call::apply_changes(server, authorization, workload, "timer", changes).await
 }
 
-fn call_kind(change: &TimerChange) -> Result<CallKind, Problem> {
+fn to_operation(change: &TimerChange) -> Result<Operation, Problem> {
     let action = match (change.act, change.given_up) {
         (Act::Run, true) => TimerAction::RunGivenUp,
         (Act::Drop, true) => TimerAction::DropSetAside,
@@ -144,5 +145,5 @@ fn call_kind(change: &TimerChange) -> Result<CallKind, Problem> {
         (Act::Drop, false) => TimerAction::Drop,
         (Act::Unknown, _) => return Err(Problem::new(Code::BadRequest, "`act` must be `run` or `drop`")),
     };
-    Ok(CallKind::Timer(Arc::new(TimerCommand { name: change.name.clone(), act: action })))
+    Ok(Operation::Timer(Arc::new(TimerCommand { name: change.name.clone(), act: action })))
 }

@@ -10,11 +10,11 @@ use shardloom_api::workflows::{
     WorkflowStatus,
 };
 use shardloom_protocol::call::GuestRequest;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::timers::{TimerAction, TimerCommand};
 
 use super::{CONCURRENCY, RunReader, TIMER, dead_letters, no_run};
 use crate::access::AuthorizedAction;
-use crate::calls::request::CallKind;
 use crate::objects::internal_call;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -119,7 +119,7 @@ async fn apply(
         http: None,
     };
     let timeout = if method == "signal" { SIGNAL_TIMEOUT } else { CHANGE_TIMEOUT };
-    match internal_call::send(server, workload, request, CallKind::Admin, timeout).await {
+    match internal_call::send(server, workload, request, Operation::Admin, timeout).await {
         Err(problem) if is_resume && problem.code == Code::Invalid => {
             resume_without_method(reader, run).await
         }
@@ -135,7 +135,7 @@ async fn resume_without_method(reader: RunReader<'_>, run: &WorkflowRun) -> Resu
     }
     if run.stall.is_some() {
         let retry = Arc::new(TimerCommand { name: TIMER.to_owned(), act: TimerAction::RunNow });
-        internal_call::run(reader.server, reader.workload, reader.key, CallKind::Timer(retry)).await?;
+        internal_call::run(reader.server, reader.workload, reader.key, Operation::Timer(retry)).await?;
     }
     Ok(run.stall.is_some())
 }

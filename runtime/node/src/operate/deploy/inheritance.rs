@@ -7,7 +7,7 @@ use shardloom_control::level::LASTING_RULES;
 use shardloom_host::{DeclaredSettings, recorded_scope};
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::admission::AuthMode;
-use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::workload::WorkloadKind;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 
 use super::differences::differences;
@@ -73,7 +73,7 @@ pub(super) async fn resolve(
 
 /// Chooses the scope for a deploy that states none. `recorded` is that of the component's project.
 async fn scope(server: &NodeServer, view: &View, name: &str, recorded: Option<StateScope>) -> StateScope {
-    let placement = usage::current_placement(view, name).filter(|now| now.key_from != Some(&KeyFrom::None));
+    let placement = usage::current_placement(view, name).filter(|now| now.kind() != WorkloadKind::Gateway);
     // The oldest backups hold rows of undeployed workloads without a placement, and all of them have shard
     // scope.
     let restored = view.restores.last_for_workload(name).map(|_| StateScope::Shard);

@@ -2,6 +2,7 @@
 //! placement.
 
 use shardloom_objects::rows::HISTORY_HEADS;
+use shardloom_protocol::workload::WorkloadKind;
 use std::time::Duration;
 
 use shardloom_control::operations::SetMovable;
@@ -175,8 +176,8 @@ fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(Str
         return None;
     }
     let describe = |placement: KeyPlacement<'_>| {
-        if [before, after].iter().any(|placement| placement.key_from == Some(&KeyFrom::None)) {
-            let is_gateway = placement.key_from == Some(&KeyFrom::None);
+        if [before, after].iter().any(|placement| placement.kind() == WorkloadKind::Gateway) {
+            let is_gateway = placement.kind() == WorkloadKind::Gateway;
             return if is_gateway { "a gateway" } else { "a workload with keys" }.to_owned();
         }
         if before.shard_function != after.shard_function {

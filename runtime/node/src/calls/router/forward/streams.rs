@@ -18,6 +18,7 @@ use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
 use shardloom_host::{BodyError, BodyPart, BodyStreams, IncomingBody, fields};
 use shardloom_protocol::call::Call;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::peer::{PeerReply, PeerRequest, RelayRequest};
 use shardloom_sharding::ids::NodeId;
 use shardloom_threads::run_on_call_threads;
@@ -29,7 +30,7 @@ use tokio_util::task::TaskTracker;
 
 use super::{ForwardAttempt, owner_changed};
 use crate::access::Identity;
-use crate::calls::request::{CallKind, StreamedBodies};
+use crate::calls::request::StreamedBodies;
 use crate::calls::router::relays::{Relays, wrap};
 use crate::calls::router::{CallRouter, RouteState, RouteStep};
 use crate::cluster::ClusterClient;
@@ -222,7 +223,7 @@ pub async fn handle_stream(
         let streams = BodyStreams { body: receive_request_body(reader, idle_max), parts, idle_max };
         let bodies = Arc::new(StreamedBodies::new(streams));
         let has_limit = call.limit.is_some();
-        let reply = router.handle_forwarded(call, CallKind::Call, identity, Some(Arc::clone(&bodies))).await;
+        let reply = router.handle_forwarded(call, Operation::Call, identity, Some(Arc::clone(&bodies))).await;
         let clock = has_limit.then(|| router.start_guard.now());
         let Ok(reply) = PeerReply::Call(reply).encode_with_clock(clock) else { return };
         if write_chunk(&mut writer, &BodyPart::Data(reply)).await.is_err() {

@@ -6,9 +6,8 @@
 
 use std::time::Duration;
 
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::timers::TimerAction;
-
-use crate::calls::request::CallKind;
 
 /// The time limit of one flush. The object's calls wait meanwhile, and their default timeout is 10 s.
 pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
@@ -17,12 +16,12 @@ pub const FLUSH_TIMEOUT: Duration = Duration::from_secs(5);
 pub const FLUSH_TIMER: &str = "\x07";
 
 /// Returns whether a call is a flush.
-pub fn is_flush(kind: &CallKind) -> bool {
-    matches!(kind, CallKind::Timer(command) if command.name == FLUSH_TIMER && command.act == TimerAction::Fire)
+pub fn is_flush(operation: &Operation) -> bool {
+    matches!(operation, Operation::Timer(command) if command.name == FLUSH_TIMER && command.act == TimerAction::Fire)
 }
 
 /// Returns whether a flush precedes a call, because it changes part of the object without the guest. The
 /// other edits replace the whole object, and discard its timeouts.
-pub fn precedes(kind: &CallKind) -> bool {
-    kind.is_edit() && matches!(kind, CallKind::EditRows(_) | CallKind::Sql(_))
+pub fn precedes(operation: &Operation) -> bool {
+    operation.is_edit() && matches!(operation, Operation::EditRows(_) | Operation::Sql(_))
 }

@@ -8,11 +8,11 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
 use shardloom_host::{ObjectCall, ObjectCallFailure, fields};
 use shardloom_protocol::gateway::GatewayCaller;
+use shardloom_protocol::operation::Operation;
 use tokio::time::Instant;
 
 use crate::calls::outcome::CallResponse;
 use crate::calls::overload::Scope;
-use crate::calls::request::CallKind;
 use crate::config::limits::Limits;
 use crate::ingress::calls::live::queries;
 use crate::ingress::calls::{self, CallTarget, DEFAULT_TYPE};
@@ -63,7 +63,7 @@ pub(super) async fn execute(
         method,
         key_from: None,
         http: None,
-        kind: CallKind::Call,
+        operation: Operation::Call,
         forwarded_headers: Vec::from_iter(overload.map(Scope::header)),
         is_preflight: false,
         is_loopback: false,

@@ -12,12 +12,12 @@ use futures::StreamExt;
 use shardloom_api::objects::AskQuery;
 use shardloom_objects::queries;
 use shardloom_protocol::live::QuerySource;
+use shardloom_protocol::operation::Operation;
 use tokio::time::Instant;
 
 use super::subscription::StoredRequest;
 use super::{feed, upgrade};
 use crate::calls::outcome::CallResponse;
-use crate::calls::request::CallKind;
 use crate::ingress::admin_request::{PathParam, parse_query, read_body};
 use crate::ingress::auth::Authorized;
 use crate::ingress::calls::{CallTarget, DEFAULT_TYPE, respond};
@@ -65,8 +65,8 @@ pub(crate) async fn execute(
     target: CallTarget,
     headers: HeaderMap,
 ) -> Result<CallResponse, Problem> {
-    let kind = CallKind::Query(Arc::new(QuerySource::Client));
-    StoredRequest::new(server, target, headers).call(kind, None, None).await
+    let operation = Operation::Query(Arc::new(QuerySource::Client));
+    StoredRequest::new(server, target, headers).call(operation, None, None).await
 }
 
 /// `POST /v1/workloads/{name}/ask`

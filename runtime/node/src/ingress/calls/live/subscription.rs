@@ -21,12 +21,12 @@ use shardloom_protocol::call::Executed;
 use shardloom_protocol::live::{
     CURSOR_HEADER, CloseFrame, EventId, FEED_HEADER, FeedEvent, ObjectName, QuerySource, SocketHook, SocketId,
 };
+use shardloom_protocol::operation::Operation;
 use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
 use crate::calls::outcome::{CallResponse, failure_problem};
-use crate::calls::request::CallKind;
 use crate::ingress::auth::bearer;
 use crate::ingress::calls::{CallTarget, execute};
 use crate::problem::{Code, Problem};
@@ -78,15 +78,15 @@ impl StoredRequest {
         ObjectName { workload: self.target.workload.clone(), key: self.target.key.clone() }
     }
 
-    /// Executes the request as the given kind of call, with additional headers. A WebSocket's call has a
+    /// Executes the request as the given operation, with additional headers. A WebSocket's call has a
     /// body.
     pub(crate) async fn call(
         &self,
-        kind: CallKind,
+        operation: Operation,
         headers: impl IntoIterator<Item = (String, String)>,
         body: Option<Bytes>,
     ) -> Result<CallResponse, Problem> {
-        let mut target = CallTarget { kind, ..self.target.clone() };
+        let mut target = CallTarget { operation, ..self.target.clone() };
         target.forwarded_headers.extend(headers);
         let mut request = Request::new(Body::empty());
         *request.headers_mut() = self.headers.clone();
@@ -485,7 +485,7 @@ async fn run_query(
         is_again: initiator == QueryInitiator::Node || stored_request.is_counted,
     };
     let hook = stored_request.is_socket.then(|| SocketHook::Authorize.header());
-    let result = stored_request.call(CallKind::Query(Arc::new(query)), hook, None).await;
+    let result = stored_request.call(Operation::Query(Arc::new(query)), hook, None).await;
     let reply = result.as_ref().ok().and_then(|response| response.result.as_ref().ok());
     let Some(reply) = reply.filter(|reply| (200..300).contains(&reply.status)) else {
         return Err(Box::new(result));

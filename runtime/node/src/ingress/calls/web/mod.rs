@@ -16,6 +16,7 @@ use http_body_util::{BodyStream, StreamBody};
 use shardloom_protocol::call::HttpTarget;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::live::FEED_HEADER;
+use shardloom_protocol::operation::Operation;
 use tokio::time::Instant;
 
 use super::live::subscription::StoredRequest;
@@ -23,7 +24,6 @@ use super::live::{feed, upgrade};
 use super::{CallTarget, check_key, conformance, respond, workload_name};
 use crate::calls::lookup::not_deployed;
 use crate::calls::outcome::CallResponse;
-use crate::calls::request::CallKind;
 use crate::ingress::calls;
 use crate::ingress::forwarded::{self, ForwardingInfo};
 use crate::ingress::hosts::RoutedByHost;
@@ -246,14 +246,14 @@ fn parse_target(
     let method = request.method().as_str().to_owned();
     let gateway = request.extensions().get().cloned();
     let is_preflight = is_preflight(request) && gateway.is_none();
-    let kind = CallKind::Call;
+    let operation = Operation::Call;
     Ok(CallTarget {
         workload: name,
         key,
         key_from,
         method,
         http: Some(http),
-        kind,
+        operation,
         forwarded_headers,
         is_preflight,
         is_loopback: forwarded::is_from_loopback(request.extensions()),

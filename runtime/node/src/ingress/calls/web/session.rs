@@ -98,8 +98,9 @@ fn map_header(headers: &mut HeaderMap, name: &HeaderName, rewrite: impl Fn(&str)
 mod tests {
     use shardloom_protocol::call::HttpTarget;
 
+    use shardloom_protocol::operation::Operation;
+
     use super::*;
-    use crate::calls::request::CallKind;
 
     const KEY: &str = "00112233445566ff";
 
@@ -110,7 +111,7 @@ mod tests {
             method: "GET".into(),
             key_from: Some(key_from.parse().unwrap()),
             http: None::<HttpTarget>,
-            kind: CallKind::Call,
+            operation: Operation::Call,
             forwarded_headers: Vec::new(),
             is_preflight: false,
             is_loopback: false,

@@ -67,14 +67,14 @@ pub(crate) async fn execute(
     let (head, body) = request.into_parts();
     let body = request_body(body, idle_max);
     let bodies = Arc::new(StreamedBodies::new(BodyStreams { body, parts, idle_max }));
-    let CallTarget { workload, key, key_from, method, http, kind, .. } = target;
+    let CallTarget { workload, key, key_from, method, http, operation, .. } = target;
     let span = server.router.records.traces.start_call(&workload, &method, &mut guest_headers);
     let request = GuestRequest { key, method, headers: guest_headers, body: Bytes::new(), http };
     let open_call = server.router.register_call();
     let call = CallRequest {
         id: open_call.id(),
         request: Arc::new(request),
-        kind,
+        operation,
         identity,
         streamed_bodies: Some(Arc::clone(&bodies)),
         in_flight: None,

@@ -9,13 +9,13 @@ use shardloom_objects::feed::RETENTION_MS;
 use shardloom_objects::sockets::when_closed;
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::live::{EventId, QuerySource, SocketContext, SocketHook, SocketId};
+use shardloom_protocol::operation::Operation;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
 use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::message::{CloseReason, Message, error_reply, hook_failure};
 use crate::calls::outcome::failure_problem;
-use crate::calls::request::CallKind;
 use crate::ingress::calls::live::subscription::{StoredRequest, Subscription};
 use crate::ingress::calls::{interrupt, record_metrics};
 use crate::problem::{Code, Problem};
@@ -137,8 +137,8 @@ impl MessageExecutor {
     async fn is_interrupt(&self, message: &Message) -> bool {
         let headers = interrupt::check_headers(Some(self.socket))
             .chain([message.frame_header(), SocketHook::Message.header()]);
-        let kind = CallKind::Query(Arc::new(QuerySource::Client));
-        let response = self.request.call(kind, headers, Some(message.data.clone())).await;
+        let operation = Operation::Query(Arc::new(QuerySource::Client));
+        let response = self.request.call(operation, headers, Some(message.data.clone())).await;
         response.is_ok_and(|response| response.result.is_ok_and(|reply| reply.body == interrupt::APPROVAL))
     }
 
@@ -198,10 +198,10 @@ impl MessageExecutor {
             let admission = self.feed.admit_message(message.data.len(), self.socket, &mut cursor);
             let permit =
                 self.stop.run_until_cancelled(admission).await.filter(|_| !self.stop.is_cancelled())?;
-            let kind = CallKind::Socket(Arc::new(context));
+            let operation = Operation::Socket(Arc::new(context));
             let frame_header = (hook != Some(SocketHook::Connect)).then(|| message.frame_header());
             let headers = frame_header.into_iter().chain(hook.map(SocketHook::header));
-            let result = self.request.call(kind, headers, Some(message.data.clone())).await;
+            let result = self.request.call(operation, headers, Some(message.data.clone())).await;
             drop(permit);
             let may_retry = started.elapsed() < RETRY_TIMEOUT && !server.is_shutting_down();
             if !may_retry || !result.as_ref().is_err_and(is_cluster_busy) {
