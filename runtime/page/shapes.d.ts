@@ -8,6 +8,7 @@ type Schemas = components["schemas"];
 export type Status = Schemas["Status"];
 export type Member = Schemas["Node"];
 export type Shard = Schemas["Shard"];
+export type Pool = Schemas["Pool"];
 export type Why = Schemas["Why"];
 export type Plan = Schemas["Plan"];
 export type Move = Schemas["Move"];

@@ -1,4 +1,4 @@
-"""Adapts a project's `shard_of` or `weigh` to its WIT world. Runs inside the component."""
+"""Adapts a project's `shard_of`, `pool_of` or `weigh` to its WIT world. Runs inside the component."""
 
 from __future__ import annotations
 
@@ -34,6 +34,23 @@ def shard_function(module: str) -> type:
 
     # A deploy makes this call too, but a node cannot show the message of an exception.
     WitWorld().shard_of("", 1)
+    _finish_build()
+    return WitWorld
+
+
+def pool_function(module: str) -> type:
+    """Returns the class that implements the `pool-function` world."""
+    pool_of = _load(module, "pool_of")
+
+    class WitWorld:
+        def pool_of(self, key: str) -> str:
+            pool = pool_of(key)
+            if not isinstance(pool, str):
+                raise TypeError(f'pool_of returned {pool!r}; it must return the name of a pool, or ""')
+            return pool
+
+    # Report common mistakes during the build, because a node cannot show the message of an exception.
+    WitWorld().pool_of("")
     _finish_build()
     return WitWorld
 

@@ -1,4 +1,4 @@
-"""Builds a shard function or a weigher into a component that has no imports."""
+"""Builds a shard function, pool function or weigher into a component that has no imports."""
 
 from __future__ import annotations
 
@@ -12,7 +12,11 @@ from pathlib import Path
 from shardloom_componentize import HERE, run, tool
 
 #: The function of `shardloom_placement_adapter` for each world.
-ADAPTERS = {"shard-function": "shard_function", "shard-weigher-v2": "weigher"}
+ADAPTERS = {
+    "shard-function": "shard_function",
+    "pool-function": "pool_function",
+    "shard-weigher-v2": "weigher",
+}
 ENTRY = "shardloom_entry"
 HASH_WARNING = (
     "hash() of a string changes with every build, so a rebuilt function would move keys to other shards."
@@ -44,7 +48,7 @@ def warn_about_hash(project: Path) -> None:
 
 
 def build(source: Path, world: str, wit: Path, out: Path) -> None:
-    if world == "shard-function":
+    if world in ("shard-function", "pool-function"):
         warn_about_hash(source.parent)
     places = [source.parent, HERE]
     adapter = ADAPTERS[world]
@@ -59,7 +63,7 @@ def build(source: Path, world: str, wit: Path, out: Path) -> None:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("source", type=Path, help="the module that defines shard_of or weigh")
+    parser.add_argument("source", type=Path, help="the module that defines shard_of, pool_of or weigh")
     parser.add_argument("--world", choices=ADAPTERS, required=True)
     parser.add_argument("--wit", type=Path, required=True, help="the WIT directory")
     parser.add_argument("--out", type=Path, required=True, help="the output file")

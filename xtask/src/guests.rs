@@ -12,10 +12,11 @@ use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
 /// The Rust guests, which are the members of the `guests/` workspace.
-const RUST_GUESTS: [&str; 33] = [
+const RUST_GUESTS: [&str; 34] = [
     "bank",
     "by-busy-time",
     "by-range",
+    "by-region",
     "by-state-size",
     "by-tenant",
     "by-workload",

@@ -18,8 +18,9 @@
 //! - [`manifest`]: the body of a deploy; [`spec_fields`]: the workload spec as stored in deploys and backups.
 //! - By topic: [`access`], [`applications`], [`audit`], [`backup`], [`calls`], [`certificates`],
 //!   [`components`], [`events`], [`health`], [`load`], [`logs`], [`messages`], [`moves`], [`nodes`],
-//!   [`operations`], [`location`], [`plan`], [`repair`], [`restore`], [`secrets`], [`settings`], [`shards`],
-//!   [`sql`], [`status`], [`timers`], [`tolerance`], [`traffic`], [`weigher`], [`why`], [`workflows`],
+//!   [`operations`], [`location`], [`plan`], [`pools`], [`repair`], [`restore`], [`secrets`], [`settings`],
+//!   [`shards`], [`sql`], [`status`], [`timers`], [`tolerance`], [`traffic`], [`weigher`], [`why`],
+//!   [`workflows`],
 //!   [`workloads`].
 
 pub mod access;
@@ -50,6 +51,7 @@ pub mod objects;
 pub mod openapi;
 pub mod operations;
 pub mod plan;
+pub mod pools;
 pub mod problem;
 pub mod repair;
 pub mod restore;

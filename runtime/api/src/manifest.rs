@@ -17,8 +17,9 @@ use shardloom_sharding::canary::CanaryShare;
 
 use crate::spec_fields::SpecFields;
 
-/// A deploy request. Upload its components first. The workload keeps its `shard_function`, `state_scope`,
-/// `callers`, `key_limits`, `host_only` and `require_labels` unless the request has that field. A null
+/// A deploy request. Upload its components first. The workload keeps its `shard_function`, `pools`,
+/// `state_scope`, `callers`, `key_limits`, `host_only` and `require_labels` unless the request has that
+/// field. A null
 /// `shard_function` selects the built-in one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, JsonSchema)]
 #[schemars(inline, deny_unknown_fields, extend("required" = [COMPONENT]))]
@@ -45,16 +46,18 @@ pub enum InheritedField {
     KeyLimits,
     HostOnly,
     RequireLabels,
+    Pools,
 }
 
 impl InheritedField {
-    const ALL: [InheritedField; 6] = [
+    const ALL: [InheritedField; 7] = [
         InheritedField::ShardFunction,
         InheritedField::StateScope,
         InheritedField::Callers,
         InheritedField::KeyLimits,
         InheritedField::HostOnly,
         InheritedField::RequireLabels,
+        InheritedField::Pools,
     ];
 
     fn name(self) -> &'static str {
@@ -65,6 +68,7 @@ impl InheritedField {
             InheritedField::KeyLimits => "key_limits",
             InheritedField::HostOnly => "host_only",
             InheritedField::RequireLabels => REQUIRE_LABELS,
+            InheritedField::Pools => "pools",
         }
     }
 }
@@ -79,6 +83,7 @@ impl Manifest {
             InheritedField::KeyLimits => !self.spec.key_limits.is_empty(),
             InheritedField::HostOnly => !self.spec.host_only.is_empty(),
             InheritedField::RequireLabels => !self.require_labels.is_empty(),
+            InheritedField::Pools => !self.spec.pools.is_default(),
         };
         has_value || self.stated_defaults.contains(&field)
     }

@@ -48,6 +48,8 @@ string_enum! {
         Restore = "restore",
         /// `shardloom to-objects`.
         ToObjects = "to-objects",
+        /// `shardloom reshard`.
+        Reshard = "reshard",
     }
 }
 

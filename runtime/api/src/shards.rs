@@ -38,6 +38,9 @@ string_enum! {
 pub struct Shard {
     /// The shard number.
     pub shard: u32,
+    /// The shard's pool.
+    pub pool: String,
+
     /// The shard's owner.
     pub owner: Option<String>,
     /// The nodes that store the shard's log.

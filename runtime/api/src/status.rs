@@ -1,8 +1,11 @@
 //! A summary of the cluster's status.
 
+use std::collections::BTreeMap;
+
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Reader;
+use shardloom_sharding::pools::Pools;
 
 use crate::certificates::Rotation;
 use crate::endpoint::EndpointScope::Cluster;
@@ -13,6 +16,7 @@ use crate::moves::Moves;
 use crate::nodes::Node;
 use crate::operations::OperationSummary;
 use crate::plan::Levelling;
+use crate::pools::Pool;
 use crate::string_enum::string_enum;
 use crate::tolerance::FaultTolerance;
 
@@ -56,6 +60,9 @@ pub struct Status {
     pub formats: Option<Formats>,
     /// The total number of shards.
     pub shard_count: u32,
+    /// The pools, ordered by name.
+    pub pools: Vec<Pool>,
+
     /// The target number of replicas per shard.
     pub replicas: u32,
     /// The number of replicas per shard that is possible with the current nodes.
@@ -145,4 +152,21 @@ pub struct Canary {
     /// The time of the deploy.
     #[serde(flatten)]
     pub since: Since,
+}
+
+impl Status {
+    /// Rebuilds the cluster's pools. A node of the previous release lists none.
+    pub fn pool_table(&self) -> Pools {
+        if self.pools.is_empty() {
+            return Pools::new(self.shard_count);
+        }
+        let ranges = self.pools.iter().flat_map(|pool| pool.ranges.iter().map(move |range| (*range, pool)));
+        let mut pools = Pools::default();
+        for ([first, last], listed) in BTreeMap::from_iter(ranges) {
+            let pool = pools.append(&listed.name, last.saturating_sub(first) + 1);
+            pool.labels.clone_from(&listed.labels);
+            pool.replicas = u8::try_from(listed.replicas).ok().filter(|_| !listed.default_replicas);
+        }
+        pools
+    }
 }

@@ -21,6 +21,9 @@ pub const WHY: Endpoint<(), (), Why> =
 pub struct Why {
     /// The shard number.
     pub shard: u32,
+    /// The shard's pool.
+    pub pool: String,
+
     /// The shard's availability.
     pub state: ShardState,
     /// The shard's owner.

@@ -22,7 +22,7 @@ use crate::bucket_url::is_url;
 use crate::checksum;
 use crate::dir_handle::{DIRECTORY_MODE, DirHandle};
 use crate::files::{BackupFiles, RowSink};
-use crate::manifest::{BackupManifest, FileEntry, PARTIAL_FORMAT, ShardEntry, check_format};
+use crate::manifest::{BackupManifest, FileEntry, POOLS_FORMAT, ShardEntry, check_format};
 
 const MANIFEST: &str = "manifest.json";
 const MANIFEST_UNFINISHED: &str = "manifest.json.unfinished";
@@ -179,7 +179,7 @@ impl BackupDir {
             Err(error) => return Err(error).with_context(|| manifest.display().to_string()),
         };
         let read_error = || format!("cannot read {}", manifest.display());
-        check_format(&bytes, PARTIAL_FORMAT).map_err(|error| anyhow!("{}: {error}", read_error()))?;
+        check_format(&bytes, POOLS_FORMAT).map_err(|error| anyhow!("{}: {error}", read_error()))?;
         let parsed_manifest: BackupManifest = serde_json::from_slice(&bytes).with_context(read_error)?;
         checksum::verify(&bytes, &parsed_manifest.written_by).with_context(read_error)?;
         parsed_manifest.validate().with_context(read_error)?;
@@ -565,7 +565,7 @@ mod tests {
     fn rejects_newer_format() {
         let temp_dir = tempfile::tempdir().unwrap();
         let directory = BackupDir::create(temp_dir.path()).unwrap();
-        let manifest = BackupManifest { format: PARTIAL_FORMAT + 1, ..BackupManifest::new("c".into(), 0, 1) };
+        let manifest = BackupManifest { format: POOLS_FORMAT + 1, ..BackupManifest::new("c".into(), 0, 1) };
         directory.write_manifest(&manifest).unwrap();
         let error = BackupDir::open(temp_dir.path()).unwrap_err().to_string();
         assert!(error.contains("newer"), "{error}");

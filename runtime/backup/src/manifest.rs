@@ -2,10 +2,11 @@
 //!
 //! ```text
 //! checksum            covers all other fields
-//! format              1, or 2 if there are `missing_shards`
+//! format              1, or 2 if there are `missing_shards`, or 3 if there are `pools`
 //! cluster             the source cluster; like the time and the writer's version, only informational
 //! application         present if the backup holds only this application's workloads
 //! shard_count         the number of shard files; a restore into another count moves the rows
+//! pools               the pools, unless they are those of a new cluster; `pools_left` as for `access_rules`
 //! workloads           deployed workloads: the current version in deploy format, and all metadata in `kept`
 //! undeployed          undeployed workloads: the newest version, and how their keys were placed
 //! objects_left        the same, for undeployed workloads with object scope
@@ -29,15 +30,19 @@ use shardloom_api::spec_fields::SpecFields;
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::grant::Grant;
+use shardloom_protocol::layout::PoolLayout;
 use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState, UndeployedWorkload};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::ids::{Epoch, Position, Tail};
+use shardloom_sharding::pools::Pools;
 
 /// The format of a backup that has all shards.
 pub const FORMAT: u32 = 1;
-/// The format of a partial backup, which older releases must not mistake for a complete one. It is the newest
-/// format that this version reads.
-pub(crate) const PARTIAL_FORMAT: u32 = 2;
+/// The format of a partial backup, which older releases must not mistake for a complete one.
+const PARTIAL_FORMAT: u32 = 2;
+/// The format of a backup with pools, whose keys older releases would look for on other shards. It is the
+/// newest format that this version reads.
+pub(crate) const POOLS_FORMAT: u32 = 3;
 
 /// Checks that the `format` field of a JSON document is at most `supported`.
 pub fn check_format(json: &[u8], supported: u32) -> anyhow::Result<()> {
@@ -66,6 +71,9 @@ pub struct BackupManifest {
     pub application: Option<String>,
     /// The source cluster's shard count.
     pub shard_count: u32,
+    /// The pools, unless they are those of a new cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pools: Option<Pools>,
     /// The start time, in seconds since the Unix epoch. Informational only.
     pub begun_at_unix_s: u64,
     /// The time by which all shards were read, in milliseconds. Backups of release 0.1.0 do not have it.
@@ -84,6 +92,9 @@ pub struct BackupManifest {
     /// The access rules of the undeployed workloads that have any.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub access_rules: BTreeMap<String, AccessRules>,
+    /// The pools of the undeployed workloads that chose any.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub pools_left: BTreeMap<String, PoolLayout>,
     /// Cluster settings, by name.
     #[serde(default)]
     pub settings: BTreeMap<String, String>,
@@ -189,6 +200,8 @@ impl BackupManifest {
             undeployed: BTreeMap::new(),
             objects_left: BTreeMap::new(),
             access_rules: BTreeMap::new(),
+            pools: None,
+            pools_left: BTreeMap::new(),
             settings: BTreeMap::new(),
             secrets: BTreeMap::new(),
             weigher: None,
@@ -204,8 +217,20 @@ impl BackupManifest {
 
     /// Records that a shard could not be read.
     pub fn add_missing_shard(&mut self, shard: u32) {
-        self.format = PARTIAL_FORMAT;
+        self.format = self.format.max(PARTIAL_FORMAT);
         self.missing_shards.push(shard);
+    }
+
+    /// Records the cluster's pools.
+    pub fn set_pools(&mut self, pools: Pools) {
+        self.shard_count = pools.shard_count();
+        if !pools.is_initial() {
+            (self.format, self.pools) = (POOLS_FORMAT, Some(pools));
+        }
+    }
+
+    pub fn pools(&self) -> Pools {
+        self.pools.clone().unwrap_or_else(|| Pools::new(self.shard_count))
     }
 
     pub fn is_partial(&self) -> bool {
@@ -221,8 +246,9 @@ impl BackupManifest {
                 }
                 SavedWorkloadState::Undeployed(remains) => drop(self.undeployed.insert(name, remains)),
                 SavedWorkloadState::ObjectsLeft(remains) => drop(self.objects_left.insert(name, remains)),
-                SavedWorkloadState::Protected { remains, scope, rules } => {
-                    self.access_rules.insert(name.clone(), *rules);
+                SavedWorkloadState::Protected { remains, scope, rules, pools } => {
+                    self.access_rules.extend((!rules.is_default()).then(|| (name.clone(), *rules)));
+                    self.pools_left.extend((!pools.is_default()).then(|| (name.clone(), *pools)));
                     match scope {
                         StateScope::Shard => self.undeployed.insert(name, remains),
                         StateScope::Object => self.objects_left.insert(name, remains),
@@ -238,7 +264,8 @@ impl BackupManifest {
         let undeployed_names = |names: &BTreeMap<String, UndeployedWorkload>, scope| {
             let saved_names = names.iter().map(|(name, remains)| {
                 let rules = self.access_rules.get(name).cloned().unwrap_or_default();
-                (name.clone(), SavedWorkloadState::undeployed(remains.clone(), scope, rules))
+                let pools = self.pools_left.get(name).cloned().unwrap_or_default();
+                (name.clone(), SavedWorkloadState::undeployed(remains.clone(), scope, rules, pools))
             });
             saved_names.collect::<Vec<_>>()
         };
@@ -266,8 +293,9 @@ impl BackupManifest {
     pub fn optional_components(&self) -> Vec<Digest> {
         let required_digests = self.required_components();
         let undeployed_workloads = self.undeployed.values().chain(self.objects_left.values());
-        let functions =
-            undeployed_workloads.filter_map(|undeployed_workloads| undeployed_workloads.shard_function);
+        let functions = undeployed_workloads
+            .filter_map(|remains| remains.shard_function)
+            .chain(self.pools_left.values().filter_map(|pools| pools.function));
         let mut optional: Vec<Digest> =
             functions.filter(|function| !required_digests.contains(function)).collect();
         optional.sort_unstable();

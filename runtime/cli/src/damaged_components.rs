@@ -28,7 +28,7 @@ pub fn omit_damaged(
 ) -> Vec<ComponentLoss> {
     let SavedWorkloadState::Deployed(workload) = saved else { return Vec::new() };
     let is_intact = |SavedVersion { spec, .. }: &SavedVersion| {
-        spec.shard_function.iter().chain([&spec.component]).all(&is_intact)
+        spec.layout().components().chain([spec.component]).all(|digest| is_intact(&digest))
     };
     if !workload.running().all(is_intact) {
         *saved = workload.undeployed();

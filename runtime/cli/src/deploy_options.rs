@@ -16,10 +16,12 @@ use shardloom_protocol::admission::{AuthMode, HostName, KeyLimit};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::layout::PoolLayout;
 use shardloom_protocol::origin::Origin;
 use shardloom_protocol::workload::{
     BodyMode, HttpSpec, InstanceReuse, StateScope, WorkloadLimits, WorkloadSpec,
 };
+use shardloom_sharding::pools::DEFAULT_POOL;
 
 use crate::duration::{Retention, Timeout};
 
@@ -156,12 +158,30 @@ pub(crate) struct DeployOptions {
     /// another one, as in `billing=billing@sandbox`. The workload also needs a grant for the link's target.
     #[arg(long = "link", value_name = "NAME=WORKLOAD", value_parser = parse_link)]
     #[serde(rename = "links", skip_deserializing, skip_serializing_if = "is_unset")]
-    #[serde(serialize_with = "serialize_links")]
+    #[serde(serialize_with = "serialize_table")]
     pub(crate) links_flag: Vec<(String, String)>,
     /// `--link` as read from the file, or after a merge.
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) links: BTreeMap<String, String>,
+    /// Pool of the workload's keys. A new workload has `default`.
+    ///
+    /// A deploy without any pool option keeps the workload's pools. A deploy that would move objects is
+    /// rejected: use `shardloom reshard`.
+    #[arg(long, value_name = "POOL")]
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(crate) pool: Option<String>,
+    /// Put the keys with a prefix into another pool. Can be repeated.
+    ///
+    /// The longest matching prefix applies. Requires object scope.
+    #[arg(long = "pool-prefix", value_name = "PREFIX=POOL", value_parser = parse_pool_prefix)]
+    #[serde(rename = "pools", skip_deserializing, skip_serializing_if = "is_unset")]
+    #[serde(serialize_with = "serialize_table")]
+    pub(crate) pools_flag: Vec<(String, String)>,
+    /// `--pool-prefix` as read from the file, or after a merge.
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(crate) pools: BTreeMap<String, String>,
     /// Whether the component may have imports that the runtime does not provide.
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
@@ -178,6 +198,10 @@ pub(crate) struct DeployOptions {
     #[arg(skip)]
     #[serde(skip_serializing_if = "is_unset")]
     pub(crate) shard_function: Option<PathBuf>,
+    /// The pool function's file or project, relative to `shardloom.toml`.
+    #[arg(skip)]
+    #[serde(skip_serializing_if = "is_unset")]
+    pub(crate) pool_function: Option<PathBuf>,
 }
 
 fn parse_link(text: &str) -> Result<(String, String), &'static str> {
@@ -185,8 +209,14 @@ fn parse_link(text: &str) -> Result<(String, String), &'static str> {
     Ok((name.to_owned(), workload.to_owned()))
 }
 
-fn serialize_links<S: Serializer>(links: &[(String, String)], serializer: S) -> Result<S::Ok, S::Error> {
-    serializer.collect_map(links.iter().cloned())
+/// A prefix may contain `=`, and a pool's name may not.
+pub(crate) fn parse_pool_prefix(text: &str) -> Result<(String, String), &'static str> {
+    let (prefix, pool) = text.rsplit_once('=').ok_or("expected PREFIX=POOL")?;
+    Ok((prefix.to_owned(), pool.to_owned()))
+}
+
+fn serialize_table<S: Serializer>(entries: &[(String, String)], serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_map(entries.iter().cloned())
 }
 
 /// Returns whether an option has its default value.
@@ -216,8 +246,18 @@ impl DeployOptions {
             (InheritedField::Callers, self.callers.is_some()),
             (InheritedField::KeyLimits, self.key_limits.is_some()),
             (InheritedField::HostOnly, self.host_only.is_some()),
+            (InheritedField::Pools, self.pool_rule().is_some()),
         ];
         fields.into_iter().filter_map(|(field, is_stated)| is_stated.then_some(field)).collect()
+    }
+
+    /// Returns the rule for pools, if these options state one. It lacks the function's digest.
+    pub(crate) fn pool_rule(&self) -> Option<PoolLayout> {
+        let mut prefixes = self.pools.clone();
+        prefixes.extend(self.pools_flag.iter().cloned());
+        let is_stated = self.pool.is_some() || !prefixes.is_empty() || self.pool_function.is_some();
+        let pool = self.pool.clone().filter(|pool| pool != DEFAULT_POOL);
+        is_stated.then(|| PoolLayout { pool, prefixes, ..PoolLayout::default() })
     }
 
     /// Builds the workload spec for `component`. Fails on an unknown limit, or if a `wasi:http` option is set
@@ -240,13 +280,22 @@ impl DeployOptions {
         let timeout_ms = self.timeout.take().map(|timeout| timeout.ms);
         let history_seconds = self.history.take().map(|retention| retention.seconds);
         self.allow_missing_imports = false;
-        // The spec holds a digest, which the caller sets after the upload.
-        self.shard_function = None;
+        let pools = self.pool_rule().unwrap_or_default();
+        (self.pool, self.pools, self.pools_flag) = Default::default();
+        // The spec holds digests, which the caller sets after the upload.
+        (self.shard_function, self.pool_function) = (None, None);
 
         // Parse the rest as a node would, so that an option without a matching field is an error.
         let mut rest = serde_json::to_value(self)?;
         rest["component"] = json!(component);
-        Ok(WorkloadSpec { limits, http, timeout_ms, history_seconds, ..Manifest::deserialize(rest)?.spec })
+        Ok(WorkloadSpec {
+            limits,
+            http,
+            timeout_ms,
+            history_seconds,
+            pools,
+            ..Manifest::deserialize(rest)?.spec
+        })
     }
 }
 

@@ -154,7 +154,8 @@ impl Project {
         let mut deploy =
             shared.merge(self.workloads.get(directory_name(path)).cloned().unwrap_or_default())?;
         // The path is relative to the application's manifest.
-        if let Some(function) = deploy.shard_function.as_mut().filter(|function| !is_built_in(function)) {
+        let shard_function = deploy.shard_function.as_mut().filter(|function| !is_built_in(function));
+        for function in shard_function.into_iter().chain(&mut deploy.pool_function) {
             *function = std::path::absolute(root.join(&function))?;
         }
         Ok(Project { deploy, ..Project::new(&name, ProjectKind::Workload, self.language) })

@@ -73,6 +73,8 @@ pub(crate) enum ProjectKind {
     Workload,
     /// A shard function, which maps a workload's keys to shards.
     ShardFunction,
+    /// A pool function, which chooses the pool of each of a workload's keys.
+    PoolFunction,
     /// A weigher, which assigns weights to shards for rebalancing.
     Weigher,
 }
@@ -83,6 +85,7 @@ impl ProjectKind {
         match self {
             ProjectKind::Workload => None,
             ProjectKind::ShardFunction => Some("shard-function"),
+            ProjectKind::PoolFunction => Some("pool-function"),
             ProjectKind::Weigher => Some("shard-weigher-v2"),
         }
     }
@@ -92,6 +95,7 @@ impl ProjectKind {
         match self {
             ProjectKind::Workload => format!("shardloom deploy {directory}"),
             ProjectKind::ShardFunction => format!("shardloom deploy WORKLOAD --shard-function {directory}"),
+            ProjectKind::PoolFunction => format!("shardloom deploy WORKLOAD --pool-function {directory}"),
             ProjectKind::Weigher => format!("shardloom weigher set {directory}"),
         }
     }
@@ -102,6 +106,7 @@ impl fmt::Display for ProjectKind {
         f.write_str(match self {
             ProjectKind::Workload => "workload",
             ProjectKind::ShardFunction => "shard function",
+            ProjectKind::PoolFunction => "pool function",
             ProjectKind::Weigher => "weigher",
         })
     }
@@ -180,10 +185,14 @@ impl Project {
         for (name, options) in &project.environments {
             options.check(name).with_context(|| path.display().to_string())?;
         }
-        let tables = project.workloads.values().chain([&project.deploy]);
-        if tables.flat_map(|options| &options.shard_function).any(|function| function.as_os_str().is_empty())
-        {
-            bail!("{}: shard_function is empty; name a .wasm file or a project directory", path.display());
+        for options in project.workloads.values().chain([&project.deploy]) {
+            for (key, function) in
+                [("shard_function", &options.shard_function), ("pool_function", &options.pool_function)]
+            {
+                if function.as_ref().is_some_and(|function| function.as_os_str().is_empty()) {
+                    bail!("{}: {key} is empty; name a .wasm file or a project directory", path.display());
+                }
+            }
         }
         Ok(project)
     }
@@ -224,6 +233,10 @@ impl Project {
     pub(crate) fn shard_function_path(&self, directory: &Path) -> Option<PathBuf> {
         let path = self.deploy.shard_function.as_ref()?;
         Some(if is_built_in(path) { path.clone() } else { directory.join(path) })
+    }
+
+    pub(crate) fn pool_function_path(&self, directory: &Path) -> Option<PathBuf> {
+        Some(directory.join(self.deploy.pool_function.as_ref()?))
     }
 
     /// Returns the path of the built component.

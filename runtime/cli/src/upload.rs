@@ -1,10 +1,10 @@
-//! Uploads components to a cluster.
+//! Uploads components to a cluster, and downloads them.
 
 use std::path::Path;
 
 use anyhow::{Context, bail};
 use sha2::{Digest as _, Sha256};
-use shardloom_api::components::{UPLOAD, UploadQuery, Uploaded};
+use shardloom_api::components::{DOWNLOAD, UPLOAD, UploadQuery, Uploaded};
 use shardloom_protocol::digest::Digest;
 
 use crate::client::{Client, ClientError, LONG_TIMEOUT, OutgoingRequest};
@@ -12,6 +12,12 @@ use crate::progress;
 
 /// The largest file that the CLI uploads. Nodes have their own, lower limit.
 const FILE_BYTES_MAX: u64 = 1024 * 1024 * 1024;
+
+pub(crate) fn download(client: &Client, digest: &Digest) -> anyhow::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    client.download(&DOWNLOAD.target(&digest.to_string(), &()), LONG_TIMEOUT, &mut bytes)?;
+    Ok(bytes)
+}
 
 /// Uploads a component and returns its digest.
 pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyhow::Result<Digest> {

@@ -15,10 +15,24 @@ pub enum Mutation {
     EarlyAck,
     /// For a moment, only the owner's memory records that a timer has fired.
     TimerRefire,
+    /// A reshard copies without waiting for running calls and for messages in flight.
+    ReshardDrain,
+    /// Calls keep writing the old state while a reshard copies it.
+    ReshardPause,
+    /// A reshard omits the rows of a shard whose owner changes during the copy.
+    ReshardRetry,
 }
 
 impl Mutation {
-    pub const ALL: [Self; 4] = [Self::EpochCheck, Self::EarlyReply, Self::EarlyAck, Self::TimerRefire];
+    pub const ALL: [Self; 7] = [
+        Self::EpochCheck,
+        Self::EarlyReply,
+        Self::EarlyAck,
+        Self::TimerRefire,
+        Self::ReshardDrain,
+        Self::ReshardPause,
+        Self::ReshardRetry,
+    ];
 
     pub fn name(self) -> &'static str {
         match self {
@@ -26,6 +40,9 @@ impl Mutation {
             Self::EarlyReply => "early-reply",
             Self::EarlyAck => "early-ack",
             Self::TimerRefire => "timer-refire",
+            Self::ReshardDrain => "reshard-drain",
+            Self::ReshardPause => "reshard-pause",
+            Self::ReshardRetry => "reshard-retry",
         }
     }
 

@@ -14,6 +14,10 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use cluster_join::{become_reachable, open_databases};
+use gossip::start_gossip;
+use raft_group::{RaftGroup, start_raft_group, wait_for_state};
+use shardloom_control::{Addresses, JoinPolicy, Member, MembershipState};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{Boot, DiskId, NodeId, Replica};
 use shardloom_sharding::plan::PlanSettings;
@@ -22,10 +26,10 @@ use shardloom_sharding::protocol::node::NodeCore;
 use shardloom_sharding::protocol::timing::Timing;
 use shardloom_store::{DiskSpace, SpaceWatermarks, Wal, WalOptions};
 use shardloom_transport::{JoinToken, PeerNet, PeerOptions};
+use storage::{NodeStorage, OpenedStorage};
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
-use crate::ClusterError;
 use crate::blocking::blocking;
 use crate::certificates::renewal::CertificateRenewer;
 use crate::control_log::level_raiser::LevelRaiser;
@@ -36,7 +40,6 @@ use crate::discovery::responder::{DiscoveryResponder, ResponderParts};
 use crate::discovery::rounds::DiscoveryOutcome;
 use crate::discovery::sighting::ClusterSighting;
 use crate::discovery::unjoined::discover;
-use crate::formats;
 use crate::gossip::GossipTiming;
 use crate::handle::Cluster;
 use crate::leadership::inputs::LeaderDriver;
@@ -65,11 +68,7 @@ use crate::voting::group::VoterReconciler;
 use crate::voting::observer::GroupObserver;
 use crate::voting::reachability::ReachabilityReporter;
 use crate::voting::step_down::LeadershipTransfer;
-use cluster_join::{become_reachable, open_databases};
-use gossip::start_gossip;
-use raft_group::{RaftGroup, start_raft_group, wait_for_state};
-use shardloom_control::{Addresses, JoinPolicy, Member, MembershipState};
-use storage::{NodeStorage, OpenedStorage};
+use crate::{ClusterError, formats};
 
 /// Determines how a node that belongs to no cluster finds one. An existing member ignores it.
 #[derive(Clone, Debug)]
@@ -326,7 +325,6 @@ async fn assemble(
         // A new node that is removed before it receives the control log would wait forever.
         removed = membership.run() => return Err(removed),
     };
-    serving_table.init(shard_count);
     let gossip = start_gossip(options, cluster, node, recovery.boot, &identity, &group.applied).await?;
     // These tasks let the members find each other and elect a leader, which raises the level to the floor.
     let raiser = LevelRaiser::new(node, group.raft.clone(), group.applied.clone(), group.builds.clone());

@@ -9,9 +9,11 @@
 //!   interrupted one blocks nothing. Instead, such an entry ends it as [`EndReason::Superseded`].
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::Layout;
 use shardloom_protocol::saved::SavedWorkload;
 
 /// Maximum number of running operations that hold locks. An interrupted one stays until an operator resumes
@@ -66,6 +68,8 @@ pub enum OperationKind {
     },
     /// Converts a workload from shard scope to object scope.
     ToObjects(Box<Conversion>),
+    /// Moves a workload to another layout. Requires level 12.
+    Reshard(Arc<Reshard>),
 }
 
 /// The progress of `to-objects`.
@@ -89,7 +93,7 @@ pub enum EndReason {
     Completed,
     /// An operator or its client aborted it.
     Aborted,
-    /// State was deleted or restored, or a shard function was replaced, while the backup ran.
+    /// State was deleted or restored, or a layout was replaced, while the backup ran.
     Superseded,
     /// The client stopped renewing the backup.
     Expired,
@@ -145,7 +149,7 @@ fn describe(end_reason: Option<EndReason>) -> &'static str {
         Some(EndReason::Completed) => "has already completed",
         Some(EndReason::Aborted) => "was aborted",
         Some(EndReason::Superseded) => {
-            "ended because state was deleted or restored, or a shard function was replaced, while it ran"
+            "ended because state was deleted or restored, or a layout was replaced, while it ran"
         }
         Some(EndReason::Expired) => "expired because its client did not renew it in time",
     }
@@ -160,6 +164,7 @@ impl OperationKind {
                 workloads.iter().flatten().map(String::as_str).collect()
             }
             OperationKind::ToObjects(conversion) => vec![&conversion.name],
+            OperationKind::Reshard(reshard) => vec![&reshard.name],
         }
     }
 
@@ -167,7 +172,7 @@ impl OperationKind {
     pub fn token(&self) -> Option<u64> {
         match self {
             OperationKind::Backup { token, .. } => Some(*token),
-            OperationKind::Restore { .. } => None,
+            OperationKind::Restore { .. } | OperationKind::Reshard(_) => None,
             OperationKind::ToObjects(conversion) => Some(conversion.token),
         }
     }
@@ -183,13 +188,16 @@ impl OperationKind {
                 workloads.as_ref().is_none_or(|all| all.contains(name))
             }
             OperationKind::ToObjects(conversion) => conversion.name == name,
+            OperationKind::Reshard(reshard) => reshard.name == name,
         }
     }
 
-    /// Returns whether both operations lock a common workload.
+    /// Returns whether both operations cannot run at the same time.
     pub(crate) fn conflicts_with(&self, other: &OperationKind) -> bool {
         match self {
             OperationKind::Restore { workloads: None, .. } => !other.is_backup(),
+            // Each would wait for the messages that the other has parked.
+            OperationKind::Reshard(_) if matches!(other, OperationKind::Reshard(_)) => true,
             _ => self.workloads().into_iter().any(|name| other.locks(name)),
         }
     }
@@ -199,7 +207,7 @@ impl AdminOperation {
     /// Returns the number of the restore that this operation is running.
     pub fn restore(&self) -> Option<u64> {
         match &self.kind {
-            OperationKind::Backup { .. } => None,
+            OperationKind::Backup { .. } | OperationKind::Reshard(_) => None,
             OperationKind::Restore { .. } => Some(self.id),
             OperationKind::ToObjects(conversion) => conversion.restore,
         }
@@ -220,6 +228,13 @@ impl AdminOperation {
             }
             OperationKind::Restore { .. } => format!("a backup is being restored into {name_list}"),
             OperationKind::ToObjects(_) => format!("{name_list} is being converted to objects"),
+            OperationKind::Reshard(_) => {
+                let reason = format!(
+                    "{name_list} is being resharded (operation {}): retry when that has finished",
+                    self.id
+                );
+                return OperationError::Invalid { reason };
+            }
         };
         OperationError::Locked { id: self.id, activity }
     }
@@ -261,6 +276,14 @@ impl AdminOperations {
     /// Returns the operation whose restore is running.
     pub fn restoring(&self) -> Option<&AdminOperation> {
         self.running().find(|operation| operation.restore().is_some())
+    }
+
+    /// Returns the running reshard. There is at most one.
+    pub fn reshard(&self) -> Option<&Arc<Reshard>> {
+        self.running().find_map(|operation| match &operation.kind {
+            OperationKind::Reshard(reshard) => Some(reshard),
+            _ => None,
+        })
     }
 
     /// Returns the workloads that conversions have undeployed, with the versions that they had.
@@ -352,4 +375,26 @@ impl AdminOperations {
         }
         self.ended.push_back(EndedOperation { operation, index, ending: end_reason });
     }
+}
+
+/// The progress of a reshard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Reshard {
+    /// The index of its first entry. It also names the namespace in which the copy stages rows.
+    pub id: u64,
+    pub name: String,
+    pub layout: Layout,
+    pub phase: ReshardPhase,
+    /// The index of its latest entry. The leader ends a reshard whose coordinator stops writing them.
+    pub renewed: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReshardPhase {
+    /// No call starts, and new messages to the workload are parked at their senders.
+    Draining,
+    /// Nothing writes the old namespace. The index of the entry names the new one.
+    Copying(u64),
+    /// The new namespace is current, and nothing writes it yet.
+    Switched,
 }

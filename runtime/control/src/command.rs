@@ -16,7 +16,7 @@ use crate::exclusions::Labels;
 use crate::level::FormatLevel;
 use crate::member::JoinMember;
 use crate::operation::{ApplyContext, AuditSummary, Operation};
-use crate::operations::*;
+use crate::operations::{ReshardStep, SetPool, *};
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::restores::RestoreChange;
 use crate::state::ControlState;
@@ -83,6 +83,8 @@ pub enum ControlCommand {
     SetFence(SetFence),
     // Level 12.
     ChangeRelease(Box<ChangeRelease>),
+    SetPool(SetPool),
+    Reshard(Box<ReshardStep>),
 }
 
 impl ControlCommand {
@@ -134,6 +136,8 @@ impl ControlCommand {
             ControlCommand::ConfigureWeigher(operation) => operation,
             ControlCommand::SetFence(operation) => operation,
             ControlCommand::ChangeRelease(operation) => &**operation,
+            ControlCommand::SetPool(operation) => operation,
+            ControlCommand::Reshard(step) => &**step,
         }
     }
 

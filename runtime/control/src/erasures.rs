@@ -7,7 +7,7 @@
 //! ```text
 //! name              until its state is deleted for the first time
 //! name:INDEX        from then on, with the control-log index of the last deletion, or the number of the last
-//!                   restore that replaced its state
+//!                   restore that replaced its state or reshard that moved it
 //! ```
 
 use std::borrow::Cow;
@@ -18,44 +18,61 @@ use serde::{Deserialize, Serialize};
 /// Separates the name from the index. Workload names cannot contain it.
 const SEPARATOR: char = ':';
 
-/// The workloads whose state has ever been deleted, each with the control log index of its last deletion.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Erasures(BTreeMap<String, u64>);
+pub struct Erasures {
+    /// The workloads whose state has ever been deleted, each with the control log index of its last deletion.
+    deleted: BTreeMap<String, u64>,
+    /// The workloads whose state was moved since then, each with the number of its namespace. Calls and
+    /// messages outlast such a move. Stored in its own snapshot section.
+    #[serde(skip)]
+    pub relocated: BTreeMap<String, u64>,
+}
 
 impl Erasures {
     /// Records that the workload's state was deleted at `index`.
     pub fn erase(&mut self, name: String, index: u64) {
-        self.0.insert(name, index);
+        self.relocated.remove(&name);
+        self.deleted.insert(name, index);
+    }
+
+    /// Records that the workload's state continues in the namespace with this number.
+    pub fn relocate(&mut self, name: String, number: u64) {
+        self.relocated.insert(name, number);
+    }
+
+    /// Returns the number of the namespace that holds a workload's rows. It never decreases.
+    pub fn generation(&self, name: &str) -> u64 {
+        self.relocated.get(name).copied().unwrap_or_else(|| self.last(name))
     }
 
     /// Records the deletion that created a namespace, in case its control log entry is lost.
     pub fn infer_from(&mut self, namespace: &str) {
         let (name, index) = (workload_of_namespace(namespace), created_at(namespace));
-        if index > self.last(name) {
+        if index > self.generation(name) {
             self.erase(name.to_owned(), index);
         }
     }
 
     /// Returns the workloads whose state was deleted, each with the index of its last deletion.
     pub fn all(&self) -> &BTreeMap<String, u64> {
-        &self.0
+        &self.deleted
     }
 
-    /// Returns whether no state was ever deleted, in which case each workload's namespace is its name.
+    /// Returns whether no state was ever deleted or moved. Each workload's namespace is then its name.
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.deleted.is_empty() && self.relocated.is_empty()
     }
 
     /// Returns the index of the last deletion of a workload's state, or 0 if there was none.
     pub fn last(&self, name: &str) -> u64 {
-        self.0.get(name).copied().unwrap_or(0)
+        self.deleted.get(name).copied().unwrap_or(0)
     }
 
     /// Returns the namespace that holds a workload's rows.
     pub fn namespace<'a>(&self, name: &'a str) -> Cow<'a, str> {
-        match self.last(name) {
+        match self.generation(name) {
             0 => Cow::Borrowed(name),
-            index => Cow::Owned(format!("{name}{SEPARATOR}{index}")),
+            index => Cow::Owned(numbered_namespace(name, index)),
         }
     }
 
@@ -64,6 +81,10 @@ impl Erasures {
         let name = workload_of_namespace(namespace);
         (self.namespace(name) == namespace).then_some(name)
     }
+}
+
+pub fn numbered_namespace(name: &str, number: u64) -> String {
+    format!("{name}{SEPARATOR}{number}")
 }
 
 /// Returns the index of the entry that created a namespace, or 0 for a workload's first namespace.

@@ -1,6 +1,6 @@
 //! Members that must not own shards: quarantined nodes, and nodes that lack labels which workloads require.
 //!
-//! All workloads share one shard map, so one workload's required labels apply to all shards. The requirement
+//! One workload's required labels apply to all shards of the pools that it uses. The requirement
 //! belongs to the workload, not to a version, and the latest deploy sets it.
 //!
 //! A quarantined node keeps its replicas and its vote, and still acknowledges writes. Only an operator can
@@ -56,8 +56,8 @@ pub enum QuarantineError {
 pub enum LabelsError {
     /// No node would be eligible to own shards.
     #[error(
-        "no active node has all required labels: {labels}. Workloads share one shard map, so a shard owner \
-         needs the labels of every workload. Start nodes with `--label KEY=VALUE` first"
+        "no active node has all required labels: {labels}. A shard owner needs the labels of every \
+         workload in its pool. Start nodes with `--label KEY=VALUE` first"
     )]
     Nobody {
         /// All labels that would be required.
@@ -65,7 +65,7 @@ pub enum LabelsError {
     },
     /// The labels are too many or too long.
     #[error(
-        "a workload can require at most {REQUIRED_LABELS_MAX} labels of up to {REQUIRED_LABEL_BYTES_MAX} \
+        "a workload or pool can require at most {REQUIRED_LABELS_MAX} labels of up to {REQUIRED_LABEL_BYTES_MAX} \
          bytes each"
     )]
     TooMuch,
@@ -93,6 +93,21 @@ pub struct RequiredLabel<'a> {
     pub workload: &'a str,
     pub key: &'a str,
     pub value: &'a str,
+}
+
+impl RequiredLabel<'_> {
+    pub fn is_among(self, labels: &Labels) -> bool {
+        labels.get(self.key).is_some_and(|value| value == self.value)
+    }
+}
+
+pub(crate) fn check_label_limits(labels: &Labels) -> Result<(), LabelsError> {
+    let is_within_limit =
+        |(key, value): (&String, &String)| key.len() + value.len() <= REQUIRED_LABEL_BYTES_MAX;
+    if labels.len() > REQUIRED_LABELS_MAX || !labels.iter().all(is_within_limit) {
+        return Err(LabelsError::TooMuch);
+    }
+    Ok(())
 }
 
 impl fmt::Display for RequiredLabel<'_> {
@@ -148,46 +163,11 @@ impl Exclusions {
         })
     }
 
-    /// Returns the required labels that are missing from `labels`.
-    pub fn missing_labels<'a>(&'a self, labels: &'a Labels) -> impl Iterator<Item = RequiredLabel<'a>> {
-        self.required().filter(move |label| labels.get(label.key).map(String::as_str) != Some(label.value))
-    }
-
     /// Sets a workload's required labels. Pass an empty set when the workload is undeployed.
     pub(crate) fn set_required_labels(&mut self, workload: &str, labels: Labels) {
         match labels.is_empty() {
             true => drop(self.required.remove(workload)),
             false => drop(self.required.insert(workload.to_owned(), labels)),
-        }
-    }
-
-    /// Checks that some active member would still have every required label if `workload` required `labels`.
-    pub(crate) fn check_required_labels(
-        &self,
-        workload: &str,
-        labels: &Labels,
-        members: &BTreeMap<NodeId, Member>,
-    ) -> Result<(), LabelsError> {
-        let is_within_limit =
-            |(key, value): (&String, &String)| key.len() + value.len() <= REQUIRED_LABEL_BYTES_MAX;
-        if labels.len() > REQUIRED_LABELS_MAX || !labels.iter().all(is_within_limit) {
-            return Err(LabelsError::TooMuch);
-        }
-        let mut proposed_exclusions = self.clone();
-        proposed_exclusions.set_required_labels(workload, labels.clone());
-        let active = members.values().filter(|member| member.standing == MembershipState::Active);
-        match active
-            .into_iter()
-            .any(|member| proposed_exclusions.missing_labels(&member.labels).next().is_none())
-        {
-            true => Ok(()),
-            false => Err(LabelsError::Nobody {
-                labels: proposed_exclusions
-                    .required()
-                    .map(|label| label.to_string())
-                    .collect::<Vec<_>>()
-                    .join(", "),
-            }),
         }
     }
 
@@ -298,8 +278,7 @@ mod tests {
         };
         let ineligible = |state: &Option<ControlState>| {
             let state = state.as_ref().unwrap();
-            let lacks_labels =
-                |member: &&Member| state.exclusions.missing_labels(&member.labels).next().is_some();
+            let lacks_labels = |member: &&Member| !state.missing_labels(member).is_empty();
             state.members.values().filter(lacks_labels).map(|member| member.node.0).collect::<Vec<_>>()
         };
         let rejection = apply(&mut state, 2, deploy("w", 0, label("disk", "tape"))).unwrap_err().to_string();

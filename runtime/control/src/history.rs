@@ -8,6 +8,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::{Epoch, NodeId, Replica, ShardId};
 use shardloom_sharding::map::ShardMap;
+use shardloom_sharding::plan::Constraints;
 use shardloom_sharding::protocol::control::Assignment;
 
 use crate::exclusions::Exclusions;
@@ -72,7 +73,7 @@ pub enum ChangeReason {
     Anew,
     /// The node is quarantined.
     Quarantined(NodeId),
-    /// The node lacks a label that a workload requires.
+    /// The node lacks a label that the shard's pool or a workload requires.
     LabelMissing(NodeId),
     /// The node could not run a deployed workload.
     ComponentMissing(NodeId),
@@ -114,6 +115,8 @@ pub(crate) struct ProposalContext<'a> {
     pub(crate) absent: &'a BTreeMap<NodeId, AbsenceReason>,
     /// The members that must not own shards.
     pub(crate) exclusions: &'a Exclusions,
+    /// The members that lack labels for the shard.
+    pub(crate) constraints: &'a Constraints,
     /// Whether the proposal is an operator's repair.
     pub(crate) repair: bool,
 }
@@ -221,7 +224,9 @@ fn departure_reason(replica: Replica, context: &ProposalContext<'_>) -> Option<C
         Some(AbsenceReason::Leaving) => Some(ChangeReason::Leaving(node)),
         Some(AbsenceReason::Full) => Some(ChangeReason::Full(node)),
         _ if context.exclusions.quarantine(node).is_some() => Some(ChangeReason::Quarantined(node)),
-        _ if context.exclusions.missing_labels(&member.labels).next().is_some() => {
+        _ if context.constraints.outside.contains(&node)
+            || context.constraints.ineligible.contains(&node) =>
+        {
             Some(ChangeReason::LabelMissing(node))
         }
         _ if member.disk != replica.disk => Some(ChangeReason::NewDisk(node)),
@@ -271,8 +276,14 @@ mod tests {
         let mut exclusions = Exclusions::default();
         exclusions.start_quarantine(9, NodeId(2), "it ends again and again".into(), &members).unwrap();
         let (exclusions, repair) = (&exclusions, false);
-        let context =
-            ProposalContext { members: &members, newcomers: &newcomers, absent: &absent, exclusions, repair };
+        let context = ProposalContext {
+            members: &members,
+            newcomers: &newcomers,
+            absent: &absent,
+            exclusions,
+            constraints: &Constraints::default(),
+            repair,
+        };
         let [before, after] = assignments;
         reasons(&before, &after, &context)
     }

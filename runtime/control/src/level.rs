@@ -46,6 +46,9 @@ pub const LARGE_MESSAGES: FormatLevel = FormatLevel(12);
 /// A workload can have links, and its name or a token's pattern can have an environment.
 pub const ENVIRONMENTS: FormatLevel = FormatLevel(12);
 
+/// The map can grow and have pools, and a workload can be resharded.
+pub const POOLS: FormatLevel = FormatLevel(12);
+
 /// Nodes forward all operations as one kind of request.
 pub const FORWARDED_OPERATIONS: FormatLevel = FormatLevel(12);
 
@@ -77,7 +80,11 @@ pub fn required_by_spec(spec: &WorkloadSpec) -> FormatLevel {
         interrupting,
         history_seconds,
         links,
+        pools,
     } = spec;
+    if !pools.is_default() {
+        return POOLS;
+    }
     if !links.is_empty() {
         return ENVIRONMENTS;
     }

@@ -21,6 +21,7 @@ mod author;
 mod bootstrap;
 pub mod certificates;
 mod command;
+mod constraints;
 mod erasures;
 pub mod events;
 pub mod exclusions;
@@ -54,7 +55,7 @@ pub use command::{
     AuditedCommand, ChangeRelease, ControlCommand, MoveKeys, ReleaseChange, ReplaceFunction,
     describe_running_canary,
 };
-pub use erasures::{Erasures, workload_of_namespace};
+pub use erasures::{Erasures, numbered_namespace, workload_of_namespace};
 pub use events::{Event, EventPage, EventRing, ShardMove, ShardRange};
 pub use exclusions::{Exclusions, Labels, LabelsError, QuarantineError, QuarantineRecord, RequiredLabel};
 pub use fences::Fences;

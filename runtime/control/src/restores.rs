@@ -65,7 +65,7 @@ pub struct Restores {
 pub struct Staging {
     /// Whether the restore in progress is staged.
     pub is_active: bool,
-    /// The number of each workload's last aborted restore, whose namespace was never used.
+    /// The number of each workload's last aborted restore or reshard, whose namespaces were never used.
     pub aborted: BTreeMap<String, u64>,
 }
 
@@ -158,7 +158,7 @@ impl Restores {
     /// state, because a namespace that a later entry has created does not count.
     pub fn is_discarded(&self, erasures: &Erasures, namespace: &str) -> bool {
         let (name, created) = (workload_of_namespace(namespace), created_at(namespace));
-        let current = erasures.last(name);
+        let current = erasures.generation(name);
         created < current || (current < created && created <= self.last_aborted(name))
     }
 

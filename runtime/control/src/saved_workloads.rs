@@ -23,7 +23,8 @@ impl ControlState {
             let key_from = self.keys_left_by.get(name).cloned();
             let undeployed = UndeployedWorkload { newest, shard_function: *function, key_from };
             let (scope, rules) = (self.undeployed_scope(name), self.lasting_rules(name));
-            (name.clone(), SavedWorkloadState::undeployed(undeployed, scope, rules))
+            let pools = self.pools_left.get(name).cloned().unwrap_or_default();
+            (name.clone(), SavedWorkloadState::undeployed(undeployed, scope, rules, pools))
         });
         let converting_names = self.admin_operations.converting();
         let converting_names = converting_names

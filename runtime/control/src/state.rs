@@ -8,9 +8,11 @@ use serde::{Deserialize, Serialize};
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::layout::PoolLayout;
 use shardloom_sharding::change::Change;
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::map_codec::decode_changes;
+use shardloom_sharding::pools::Pools;
 use shardloom_sharding::protocol::control::ShardControl;
 use shardloom_sharding::protocol::lease::LeaseBound;
 
@@ -103,6 +105,8 @@ pub struct ControlState {
     pub weights: Vec<u32>,
     /// The committed and pending shard maps.
     pub shards: ShardControl,
+    #[serde(skip)]
+    pub pools: Arc<Pools>,
     /// Placement constraints: quarantined members, and the labels that workloads require of shard owners.
     #[serde(skip)]
     pub exclusions: Exclusions,
@@ -122,6 +126,9 @@ pub struct ControlState {
     /// The undeployed workloads that used object scope.
     #[serde(skip)]
     pub objects_left: BTreeSet<String>,
+    /// The pools of each undeployed workload that chose any.
+    #[serde(skip)]
+    pub pools_left: BTreeMap<String, PoolLayout>,
     /// The access rules of each undeployed workload that had any.
     #[serde(skip)]
     pub rules_left: BTreeMap<String, AccessRules>,
@@ -143,6 +150,9 @@ pub struct ControlState {
     pub restores: Arc<Restores>,
     #[serde(skip)]
     pub admin_operations: Arc<AdminOperations>,
+    /// The index of the last entry that began or ended a reshard.
+    #[serde(skip)]
+    pub last_reshard_step: u64,
 
     // API access, and records for operators.
     /// The API tokens.
@@ -181,12 +191,14 @@ impl ControlState {
             weigher_config: WeigherConfig::new(),
             weights: vec![1; bootstrap_config.shard_count as usize],
             shards: ShardControl::new(bootstrap_config.shard_count),
+            pools: Arc::new(Pools::new(bootstrap_config.shard_count)),
             exclusions: Exclusions::default(),
             leases: LeaseBound::default(),
             settings: Settings::bootstrap(bootstrap_config.replicas),
             left_by: BTreeMap::new(),
             keys_left_by: BTreeMap::new(),
             objects_left: BTreeSet::new(),
+            pools_left: BTreeMap::new(),
             rules_left: BTreeMap::new(),
             erasures: Erasures::default(),
             backups: BTreeMap::new(),
@@ -194,6 +206,7 @@ impl ControlState {
             messages_retained_until: 0,
             restores: Arc::default(),
             admin_operations: Arc::default(),
+            last_reshard_step: 0,
             access: AccessTokens::bootstrap(bootstrap_config.admin_token, index),
             audit: AuditLog::default(),
             events: EventRing::default(),
@@ -214,12 +227,13 @@ impl ControlState {
         }
     }
 
-    /// Decodes the shard changes of an entry, and drops any that would assign a shard to a non-member.
+    /// Decodes the shard changes of an entry, and drops any that would assign a shard to a node that is not
+    /// a member, or is outside its pool.
     pub(crate) fn decode_valid_changes(&self, bytes: &[u8]) -> Result<Vec<Change>, ControlRejection> {
         let malformed_error =
             |error: &dyn std::fmt::Display| ControlRejection::Malformed { reason: error.to_string() };
         let mut changes = decode_changes(bytes).map_err(|error| malformed_error(&error))?;
-        changes.retain(|change| self.assigns_only_members(change));
+        changes.retain(|change| self.assigns_only_members(change) && self.stays_in_pool(change));
         Ok(changes)
     }
 
@@ -232,9 +246,11 @@ impl ControlState {
         repair: bool,
     ) {
         let newcomers = history::newcomers(&self.members, self.shards.committed());
-        let (members, exclusions) = (&self.members, &self.exclusions);
-        let context = ProposalContext { members, newcomers: &newcomers, absent, exclusions, repair };
+        let (members, exclusions, groups) = (&self.members, &self.exclusions, self.groups());
         for shard in changed_shards {
+            let Some(constraints) = groups.constraints(*shard) else { continue };
+            let context =
+                ProposalContext { members, newcomers: &newcomers, absent, exclusions, constraints, repair };
             let row = self.shards.row(*shard);
             if let Some(pending) = &row.pending {
                 self.history.record_proposal(*shard, history::reasons(&row.committed, pending, &context));

@@ -1,6 +1,6 @@
 //! Workload versions: which one runs on each shard, which are retained for rollbacks, and how both change.
 //!
-//! A deploy creates a version, which is immutable except for its shard function. Only control log entries
+//! A deploy creates a version, which is immutable except for its layout. Only control log entries
 //! determine which version a shard runs, so the log index identifies that state. A workload's *activation* is
 //! the last index that changed its version on any shard.
 
@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::{Layout, LayoutRef, PoolLayout};
 use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::ShardId;
@@ -84,8 +85,8 @@ impl VersionChange {
     }
 }
 
-/// Restricts a workload's writes while a new shard function is compared with the current one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// Restricts a workload's writes while a new layout is compared with the current one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FunctionLock {
     /// The index of the entry that took the lock.
     pub index: u64,
@@ -94,6 +95,15 @@ pub struct FunctionLock {
     /// The time after which any write releases the lock, in milliseconds since 1970. It only limits how long
     /// an interrupted deploy makes writes evaluate two functions.
     pub until: u64,
+    /// The new pools. Stored in its own snapshot section.
+    #[serde(skip)]
+    pub pools: PoolLayout,
+}
+
+impl FunctionLock {
+    pub fn layout(&self) -> LayoutRef<'_> {
+        LayoutRef { shard_function: self.candidate, pools: &self.pools }
+    }
 }
 
 /// The reason why a version change was rejected. Each message says how to proceed.
@@ -155,6 +165,9 @@ pub fn check_canary(
     let moves = |setting| Err(VersionError::MovesKeys { name: name.to_owned(), what: setting });
     if current.shard_function != candidate.shard_function {
         return moves("the shard function");
+    }
+    if current.pools != candidate.pools {
+        return moves("the pools");
     }
     if key_from(current) != key_from(candidate) {
         return moves("--key-from");
@@ -274,11 +287,11 @@ impl Workload {
         Ok(self.current.version)
     }
 
-    /// Sets the shard function of all retained versions.
-    pub(crate) fn set_shard_function(&mut self, function: Option<Digest>) {
+    /// Sets the layout of all retained versions.
+    pub(crate) fn set_layout(&mut self, layout: &Layout) {
         let canary = self.canary.as_mut().map(|canary| &mut canary.tried);
         for version in self.others.values_mut().chain([&mut self.current]).chain(canary) {
-            Arc::make_mut(version).spec.shard_function = function;
+            Arc::make_mut(version).spec.set_layout(layout);
         }
     }
 

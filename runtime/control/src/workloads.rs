@@ -1,5 +1,6 @@
 //! Deploys and undeploys workloads.
 
+use shardloom_protocol::layout::{DEFAULT_POOLS, Layout, LayoutRef};
 use shardloom_protocol::placement::KeyPlacement;
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
@@ -40,8 +41,11 @@ impl ControlState {
         self.restores.check_deploy(name)?;
         // Dropping all required labels needs no check. There may be no node left that has them.
         if !labels.is_empty() {
-            self.exclusions.check_required_labels(name, &labels, &self.members)?;
+            self.check_required_labels(&self.exclusions, name, &spec.pools, &labels)?;
         }
+        spec.placement()
+            .check_pools(name, &self.pools)
+            .map_err(|reason| ControlRejection::Version { reason })?;
         let index = context.index;
         let existing_workload = self.workloads.get(name);
         let activation = existing_workload.as_ref().map_or(0, |workload| workload.activation);
@@ -144,7 +148,10 @@ impl ControlState {
             return Some(workload.current.spec.placement());
         }
         Some(KeyPlacement {
-            shard_function: *self.left_by.get(name)?,
+            layout: LayoutRef {
+                shard_function: *self.left_by.get(name)?,
+                pools: self.pools_left.get(name).unwrap_or(&DEFAULT_POOLS),
+            },
             key_from: self.keys_left_by.get(name),
             state_scope: self.undeployed_scope(name),
         })
@@ -160,6 +167,16 @@ impl ControlState {
         self.left_by.remove(name);
         self.keys_left_by.remove(name);
         self.objects_left.remove(name);
+        self.pools_left.remove(name);
+    }
+
+    /// Records the layout of an undeployed workload's state.
+    pub(crate) fn leave_layout(&mut self, name: &str, Layout { shard_function, pools }: Layout) {
+        self.left_by.insert(name.to_owned(), shard_function);
+        self.pools_left.remove(name);
+        if !pools.is_default() {
+            self.pools_left.insert(name.to_owned(), pools);
+        }
     }
 
     /// Deploys a workload that a restore or a conversion has held, under the rules that its state has left.
@@ -193,7 +210,7 @@ impl ControlState {
         if spec.state_scope == StateScope::Object {
             self.objects_left.insert(name.to_owned());
         }
-        self.left_by.insert(name.to_owned(), spec.shard_function);
+        self.leave_layout(name, spec.layout().to_layout());
         self.record_event(index, Event::Undeployed { name: name.to_owned() });
         Ok(())
     }

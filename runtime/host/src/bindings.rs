@@ -109,6 +109,10 @@ pub(crate) mod shard_function {
     wasmtime::component::bindgen!({ path: "../../wit", world: "shard-function" });
 }
 
+pub(crate) mod pool_function {
+    wasmtime::component::bindgen!({ path: "../../wit", world: "pool-function" });
+}
+
 pub(crate) mod shard_weigher {
     wasmtime::component::bindgen!({
         path: "../../wit",

@@ -47,7 +47,7 @@ impl EngineKind {
     pub(crate) fn for_world(world: World) -> EngineKind {
         match world {
             World::ShardHandler | World::HttpHandler => EngineKind::Handler,
-            World::ShardFunction | World::ShardWeigher => EngineKind::Pure,
+            World::ShardFunction | World::PoolFunction | World::ShardWeigher => EngineKind::Pure,
         }
     }
 

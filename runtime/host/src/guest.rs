@@ -11,6 +11,9 @@ use shardloom_protocol::environment::Names;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use wasmtime_wasi::{WasiCtxView, WasiView};
 use wasmtime_wasi_http::{WasiHttpCtxView, WasiHttpView};
+use wit::shardloom::shard::shard_info;
+use wit::wasi::config::store as config;
+use wit::wasi::logging::logging;
 
 use crate::bindings::shard_handler as wit;
 use crate::buckets::Buckets;
@@ -30,16 +33,13 @@ use crate::sql::Database;
 use crate::stop::StopReason;
 use crate::transaction_slot::TransactionSlot;
 use crate::wasi::WasiState;
-use wit::shardloom::shard::shard_info;
-use wit::wasi::config::store as config;
-use wit::wasi::logging::logging;
 
 /// The shard, node and workload that an instance runs for. The guest reads this through `shard-info`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct InstanceInfo {
-    /// The shard that the instance serves.
+    /// The shard that the instance serves, numbered within its pool.
     pub shard: ShardId,
-    /// The number of shards in the cluster.
+    /// The number of shards that the workload uses in that pool.
     pub shard_count: u32,
     /// The epoch under which the node owns the shard.
     pub epoch: Epoch,

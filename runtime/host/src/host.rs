@@ -14,11 +14,11 @@ use crate::compile::{CompileError, CompileRunner};
 use crate::compile_child::CompileOutput;
 use crate::engine::{EngineKind, fingerprint};
 use crate::handler::PreparedHandler;
+use crate::key_function::{FunctionError, PoolFunction, ShardFunction};
 use crate::loader::{load, load_module};
 use crate::options::HostOptions;
 use crate::outline::inspect;
 use crate::rejection::ComponentRejection;
-use crate::shard_function::{ShardFunction, ShardFunctionError};
 use crate::sql::{self, SqlEngine};
 use crate::ticker::Ticker;
 use crate::weigher::Weigher;
@@ -80,9 +80,9 @@ pub enum AdmitError {
     /// The component is invalid, or compilation failed.
     #[error(transparent)]
     Compile(#[from] CompileError),
-    /// The component is a non-deterministic shard function.
+    /// The component is a non-deterministic shard or pool function.
     #[error(transparent)]
-    ShardFunction(#[from] ShardFunctionError),
+    ShardFunction(#[from] FunctionError),
     /// The component could not be stored.
     #[error("cannot write to the component directory")]
     Directory(#[source] io::Error),
@@ -287,6 +287,14 @@ impl Host {
         .await
     }
 
+    /// Loads and links a pool function.
+    pub async fn pool_function(&self, digest: &Digest) -> Result<PoolFunction, LoadError> {
+        self.prepare(digest, &[World::PoolFunction], |inner, metadata, component| {
+            PoolFunction::new(metadata.digest, component.engine(), component, &inner.options)
+        })
+        .await
+    }
+
     /// Loads and links a weigher.
     pub async fn weigher(&self, digest: &Digest) -> Result<Weigher, LoadError> {
         self.prepare(digest, &[World::ShardWeigher], |inner, metadata, component| {
@@ -447,6 +455,11 @@ impl HostInner {
                 drop(self.handler(metadata, component).map_err(mismatch)?)
             }
             World::ShardWeigher => drop(Weigher::new(digest, engine, component, options).map_err(mismatch)?),
+            World::PoolFunction => {
+                PoolFunction::new(digest, engine, component, options)
+                    .map_err(mismatch)?
+                    .check_deterministic()?;
+            }
             World::ShardFunction => {
                 ShardFunction::new(digest, engine, component, options)
                     .map_err(mismatch)?

@@ -33,12 +33,12 @@ pub mod fields;
 mod gateway;
 pub mod handler;
 pub mod host;
+pub mod key_function;
 pub mod limits;
 pub mod logs;
 pub mod options;
 pub mod outgoing;
 pub mod rejection;
-pub mod shard_function;
 pub mod site;
 pub mod sql;
 pub mod stop;
@@ -99,7 +99,6 @@ mod timers;
 mod transaction_slot;
 mod wasi;
 
-pub use self::http::BUFFERED_REQUEST_BYTES_MAX;
 pub use call::{CallError, CallOutput, Failure, HttpTarget, Reply, Request};
 pub use call_trace::{GuestSpan, SpanSink};
 pub use clock::Clock;
@@ -118,6 +117,7 @@ pub use gateway_request::{
 pub use guest::InstanceInfo;
 pub use handler::{HandlerInstance, InstanceContext, InstantiateError, PreparedHandler};
 pub use host::{AdmitError, AdmittedComponent, Host, HostError, LoadError};
+pub use key_function::{FunctionError, LoadedLayout, PoolFunction, ShardFunction};
 pub use limits::{Limits, LimitsError};
 pub use logs::{ErrorTail, GuestLine, LogLevel, LogSink, SharedLog};
 pub use memory::{
@@ -134,7 +134,6 @@ pub use preempted::is_cpu_saturated;
 pub use recipients::{RecipientError, Recipients};
 pub use rejection::ComponentRejection;
 pub use scheduler::parallelism;
-pub use shard_function::{ShardFunction, ShardFunctionError};
 pub use shardloom_objects::queries::InvocationKind;
 pub use shardloom_objects::scan::{SCAN_BYTES_MAX, SCAN_ROWS_MAX};
 pub use shardloom_objects::{StateError, StateView, Write};
@@ -144,3 +143,5 @@ pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};
 pub use world::{World, imports_messages, imports_queries, missing_imports, outgoing_http};
+
+pub use self::http::BUFFERED_REQUEST_BYTES_MAX;

@@ -16,6 +16,8 @@ pub enum World {
     ShardFunction,
     /// `shard-weigher` or `shard-weigher-v2`: maps loads to weights.
     ShardWeigher,
+    /// `pool-function`: maps a key to a pool.
+    PoolFunction,
 }
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
@@ -130,6 +132,7 @@ impl World {
     pub(crate) fn from_export(name: &str) -> Option<World> {
         match name {
             "shard-of" => Some(World::ShardFunction),
+            "pool-of" => Some(World::PoolFunction),
             "weigh" | WEIGH_SHARDS => Some(World::ShardWeigher),
             _ if HTTP_EXPORTS.iter().any(|export| matches_pattern(export, name)) => Some(World::HttpHandler),
             _ if name.starts_with(HANDLER) || name.starts_with(ASYNC_HANDLER) => Some(World::ShardHandler),
@@ -142,7 +145,7 @@ impl World {
     pub(crate) fn grants(self) -> impl Iterator<Item = &'static str> {
         let sets: &[&[&str]] = match self {
             World::ShardHandler | World::HttpHandler => &[&HANDLER_GRANTS, &WASI_GRANTS, &HTTP_GRANTS],
-            World::ShardFunction => &[],
+            World::ShardFunction | World::PoolFunction => &[],
             World::ShardWeigher => &[&WEIGHER_GRANTS],
         };
         sets.iter().copied().flatten().copied()
@@ -214,6 +217,7 @@ impl fmt::Display for World {
             World::ShardHandler => "shard-handler",
             World::HttpHandler => "http-handler",
             World::ShardFunction => "shard-function",
+            World::PoolFunction => "pool-function",
             World::ShardWeigher => "shard-weigher",
         })
     }

@@ -37,6 +37,8 @@ pub enum BlockReason {
     /// Until the restore ends, restored messages cannot be distinguished from new ones.
     #[error("a restore is in progress")]
     Restoring,
+    #[error("the receiving workload is being resharded")]
+    Resharding,
     /// The receiver's shard function failed for a key.
     #[error(
         "the receiver's shard function failed for key {key:?} ({why}). If the receiver has no state, \
@@ -85,7 +87,7 @@ impl BlockReason {
             BlockReason::Fenced => WaitReason::Operator,
             BlockReason::Full(_) => WaitReason::Capacity,
             BlockReason::Backup => WaitReason::Backup,
-            BlockReason::NotServed(_) => WaitReason::Shard,
+            BlockReason::NotServed(_) | BlockReason::Resharding => WaitReason::Shard,
         }
     }
 }

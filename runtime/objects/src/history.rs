@@ -126,6 +126,10 @@ impl Coverage {
         view.get(&HISTORY_HEADS)?.as_deref().map(decode).transpose()
     }
 
+    pub(crate) fn decode(value: &[u8]) -> Result<Coverage, StateError> {
+        decode(value)
+    }
+
     /// Returns the write that sets or removes the row.
     pub fn write(coverage: Option<&Coverage>) -> Write {
         Write { key: Bytes::from_static(&HISTORY_HEADS), value: coverage.map(encode) }
@@ -218,6 +222,18 @@ impl HistoryBatch {
 /// Whether a row belongs to history. Such rows count towards no state limit, and backups omit them.
 pub fn is_history_row(row: &[u8]) -> bool {
     row.starts_with(&HISTORY_HEADS) || row.starts_with(&HISTORY_POINTS)
+}
+
+/// Returns the object that a head, a point or an image belongs to.
+pub(crate) fn object_of(row: &[u8]) -> Option<&str> {
+    str::from_utf8(row.get(HISTORY_HEADS.len()..)?.split(|byte| *byte == 0).next()?).ok()
+}
+
+/// Returns a head as it is stored on a shard whose recording has the ID `to`. One that predates a gap in the
+/// recording `from` stays outdated.
+pub(crate) fn move_head(value: &[u8], from: u64, to: u64) -> Result<Bytes, StateError> {
+    let head: Head = decode(value)?;
+    Ok(encode(&Head { coverage: if head.coverage == from { to } else { !to }, ..head }))
 }
 
 /// Returns up to `count` heads, from the object `start` on.

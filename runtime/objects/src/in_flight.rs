@@ -13,7 +13,7 @@ use shardloom_sharding::protocol::rules::AllRules;
 use crate::inbox;
 use crate::key_layout::OUTBOX;
 use crate::messages::{Channel, RETAINED, SentMessage, decode, encode, sender_of_mark};
-use crate::outbox::UNROUTABLE;
+use crate::outbox::has_receiving_shard;
 use crate::state::StateError;
 
 /// The location of a channel's delivery mark, in the receiver's state.
@@ -38,7 +38,8 @@ impl OutgoingMessage {
         if !matches!(row.first(), Some(&(OUTBOX | RETAINED))) {
             return None;
         }
-        let (channel, name) = Channel::from_row(row).filter(|(channel, _)| channel.shard != UNROUTABLE)?;
+        let (channel, name) =
+            Channel::from_row(row).filter(|(channel, _)| has_receiving_shard(channel.shard))?;
         let row = Channel { workload: sender, shard, origin: channel.origin }.mark();
         let mark = MarkLocation { shard: channel.shard, workload: channel.workload.to_owned(), row };
         Some(OutgoingMessage { mark, name })
@@ -106,6 +107,7 @@ mod tests {
     use shardloom_sharding::ids::{Epoch, Position};
 
     use super::*;
+    use crate::outbox::UNROUTABLE;
 
     const SENDER: ShardId = ShardId(1);
     const TO: Channel<'_> = Channel { workload: "shop", shard: ShardId(2), origin: 7 };

@@ -29,6 +29,15 @@ use crate::timer_scheduler::WorkloadShard;
 
 /// The placeholder shard of messages that have no receiving shard.
 pub const UNROUTABLE: ShardId = ShardId(u32::MAX);
+/// The placeholder shard of messages that were sent while their receiver was being resharded. They get their
+/// channels afterwards, in order. Until the last of them has, later messages are parked behind them.
+pub const PARKED: ShardId = ShardId(u32::MAX - 1);
+
+/// Returns whether a channel's shard is a real one.
+pub fn has_receiving_shard(shard: ShardId) -> bool {
+    shard < PARKED
+}
+
 /// Maximum messages, and approximate bytes, per delivery.
 pub const DELIVERY_TIMEOUT: (usize, usize) = (256, 48 << 10);
 /// Maximum number of retained messages to remove at once after a backup.
@@ -88,6 +97,41 @@ pub fn list_channels(view: &dyn StateView, source: &WorkloadShard) -> Result<Vec
         }
     }
     Ok(channels)
+}
+
+/// Returns the receiver of an undelivered message whose receiver and shard satisfy `is_relevant`. `origin` is
+/// the sender's current origin.
+pub fn find_undelivered(
+    view: &dyn StateView,
+    origin: u64,
+    is_relevant: impl Fn(&str, ShardId) -> bool,
+) -> Result<Option<String>, StateError> {
+    for kind in [OUTBOX, RETAINED] {
+        let mut start = Bytes::copy_from_slice(&[kind]);
+        while let Some((row, _)) = view.scan_keys(&start, Some(&[kind + 1]), 1, 0)?.pop() {
+            start = match Channel::from_row(&row) {
+                None => next_key(&row),
+                Some((channel, _)) if kind == RETAINED && channel.origin == origin => channel.rows(kind).end,
+                Some((channel, _)) if is_relevant(channel.workload, channel.shard) => {
+                    return Ok(Some(channel.workload.to_owned()));
+                }
+                Some((channel, _)) => channel.rows(kind).end,
+            };
+        }
+    }
+    Ok(None)
+}
+
+/// Returns whether messages to a workload are parked.
+pub fn has_parked(view: &dyn StateView, workload: &str) -> Result<bool, StateError> {
+    let rows = Channel { workload, shard: PARKED, origin: 0 }.rows_of_all_origins(OUTBOX);
+    Ok(!view.scan_keys(&rows.start, Some(&rows.end), 1, 0)?.is_empty())
+}
+
+/// Returns the channel of an outbox row, and the key that the row has when it is parked.
+pub fn parked_row(row: &[u8]) -> Option<(Channel<'_>, Bytes)> {
+    let (channel, name) = Channel::from_row(row).filter(|_| row.first() == Some(&OUTBOX))?;
+    Some((channel, Channel { shard: PARKED, ..channel }.row(name)))
 }
 
 /// Returns the ID of the channel from `source` to the given remote end.

@@ -10,13 +10,12 @@ use std::ops::Range;
 use bytes::Bytes;
 use shardloom_sharding::ids::ShardId;
 
-use crate::history;
 use crate::key_layout::{KeySpace, OUTBOX, TIMERS};
 use crate::messages::{Channel, DEAD_LETTER, PENDING, RETAINED, SentMessage, decode};
-use crate::outbox::UNROUTABLE;
-use crate::replies;
+use crate::outbox::has_receiving_shard;
 use crate::rows::{ERASED, HEADS, HISTORY_HEADS, RowKind, WATCHED, next_key};
 use crate::state::{StateError, StateView};
+use crate::{history, replies};
 
 /// Rows and bytes per scan. A caller can stop between pages.
 const PAGE: (usize, usize) = (500, 1 << 20);
@@ -116,7 +115,8 @@ impl KeyScan {
                 Some(StoredKey { key: decode::<SentMessage>(value).ok()?.from, shard })
             }
             KeySource::Receiver => {
-                let shard = Some(Channel::from_row(row)?.0.shard).filter(|shard| *shard != UNROUTABLE)?;
+                let shard =
+                    Some(Channel::from_row(row)?.0.shard).filter(|shard| has_receiving_shard(*shard))?;
                 Some(StoredKey { key: decode::<SentMessage>(value).ok()?.to, shard })
             }
             KeySource::Record => {
@@ -159,6 +159,7 @@ mod tests {
     use super::*;
     use crate::memory::MemoryState;
     use crate::messages::{self, encode};
+    use crate::outbox::UNROUTABLE;
     use crate::replies::IdempotentCall;
     use crate::timers::TimerName;
     use crate::{erasure, object, sockets};

@@ -139,6 +139,16 @@ class Cluster extends EventTarget {
     return this.status?.nodes.find((node) => node.id === id);
   }
 
+  /** The pools, ordered by name. A node of release 0.2.0 lists none. */
+  get pools() {
+    return this.status?.pools ?? [];
+  }
+
+  /** Whether there are pools other than `default`. Until then, the dashboard does not mention pools. */
+  get hasPools() {
+    return this.pools.length > 1;
+  }
+
   /** The node that this page is from. */
   get own() {
     return this.status?.nodes.find((node) => node.id === this.status?.answered_by);
@@ -207,8 +217,11 @@ class Cluster extends EventTarget {
   #differs() {
     const of = (/** @type {string} */ state) => this.shards.rows.filter((row) => row.state === state).length;
     const totals = this.status?.shards;
+    if (totals === undefined) return false;
     return (
-      totals !== undefined && (of("served") !== totals.served || of("unavailable") !== totals.unavailable)
+      this.shards.rows.length !== totals.total ||
+      of("served") !== totals.served ||
+      of("unavailable") !== totals.unavailable
     );
   }
 

@@ -4,22 +4,26 @@ import { cluster } from "./cluster.js";
 import { fill, list, make, say } from "./dom.js";
 import { nodePanel } from "./node-panel.js";
 import { planPart } from "./plan-part.js";
+import { nodesOfPool, nodesWithoutPool } from "./shard-map.js";
 import { shardTable } from "./shard-table.js";
 import { Tiles } from "./tiles.js";
 import { whyPanel } from "./why-panel.js";
 import { bytes, count, span } from "./words.js";
 
-/** @import { Move, MoveProgress } from '../shapes.js' */
+/** @import { Move, MoveProgress, Pool } from '../shapes.js' */
+/** @import { TileScope } from './tiles.js' */
 
 /** Moves under way that are listed. */
 const MOVES_MAX = 12;
+/** Pools beyond this number start collapsed, because each open pool has a canvas for each of its nodes. */
+const OPEN_POOLS_MAX = 8;
 
 /**
  * @param {HTMLElement} place
  * @param {AbortSignal} signal
  */
 export function mapView(place, signal) {
-  const tiles = new Tiles(signal);
+  const tiles = new PoolTiles(signal);
   const number = make("input", {
     id: "shard",
     type: "number",
@@ -84,6 +88,121 @@ export function mapView(place, signal) {
     );
     side.focus({ preventScroll: true });
   };
+}
+
+/** The tiles of the whole cluster: one grid, or one for each pool if there are several. */
+class PoolTiles {
+  element = make("div", { class: "pools" });
+  /** @type {Map<Tiles, AbortController>} */
+  #grids = new Map();
+  /** @type {number[]} */
+  #planned = [];
+  #chosen = -1;
+
+  /** @param {AbortSignal} signal */
+  constructor(signal) {
+    signal.addEventListener("abort", () => this.#closeAll());
+    /** @type {(() => void) | undefined} */
+    let showPools;
+    const show = () => {
+      if (cluster.hasPools) {
+        showPools ??= this.#groupByPool();
+        showPools();
+      } else if (showPools || this.#grids.size === 0) {
+        showPools = undefined;
+        this.#closeAll();
+        fill(this.element, this.#open({ nodes: allNodes }).element);
+      }
+    };
+    cluster.watch(["status", "shards"], show, signal);
+  }
+
+  /** @param {number[]} shards The shards that a plan would move. */
+  plan(shards) {
+    this.#planned = shards;
+    for (const grid of this.#grids.keys()) grid.plan(shards);
+  }
+
+  /** @param {number} shard The shard to highlight, or -1. */
+  choose(shard) {
+    this.#chosen = shard;
+    for (const grid of this.#grids.keys()) grid.choose(shard);
+  }
+
+  /** Replaces the single grid with a section for each pool. Returns a function that updates the sections. */
+  #groupByPool() {
+    this.#closeAll();
+    const sections = make("div", { class: "pools" });
+    const nodes = () => nodesWithoutPool(cluster.pools, allNodes(), cluster.shards.rows);
+    const heading = make("h2", {}, "Nodes in no pool");
+    const unused = make("section", { class: "pool" }, heading, this.#open({ nodes }).element);
+    fill(this.element, sections, unused);
+    return () => {
+      const pools = [...cluster.pools].sort((a, b) => Number(b.name === "default") - Number(a.name === "default"));
+      list(
+        sections,
+        pools,
+        (pool) => pool.name,
+        (pool) => this.#section(pool, pools.indexOf(pool) < OPEN_POOLS_MAX),
+      );
+      unused.hidden = nodes().length === 0;
+    };
+  }
+
+  /**
+   * @param {Pool} pool
+   * @param {boolean} open
+   */
+  #section(pool, open) {
+    const nodes = () => nodesOfPool(pool, allNodes(), cluster.shards.rows);
+    /** @type {Tiles | undefined} */
+    let grid;
+    const toggle = () => {
+      if (element.open && element.isConnected) {
+        grid ??= this.#open({ pool: pool.name, nodes });
+        element.append(grid.element);
+      } else if (grid) {
+        this.#close(grid);
+        grid = undefined;
+      }
+    };
+    const facts = make("span", { class: "note" });
+    const summary = make("summary", {}, make("h2", {}, `Pool ${pool.name}`), " ", facts);
+    const element = make("details", { class: "pool", open, toggle }, summary);
+    const show = (/** @type {Pool} */ latest) => {
+      pool = latest;
+      const labels = Object.entries(pool.labels).map(([key, value]) => `${key}=${value}`).join(", ");
+      const parts = [count(pool.shard_count, "shard"), count(pool.replicas, "replica"), labels || "all nodes"];
+      if (pool.nodes.length === 0) parts.push("no matching active node");
+      say(facts, parts.join(" · "));
+    };
+    return { element, show };
+  }
+
+  /** @param {TileScope} scope */
+  #open(scope) {
+    const controller = new AbortController();
+    const grid = new Tiles(scope, controller.signal);
+    this.#grids.set(grid, controller);
+    grid.plan(this.#planned);
+    grid.choose(this.#chosen);
+    return grid;
+  }
+
+  /** @param {Tiles} grid */
+  #close(grid) {
+    this.#grids.get(grid)?.abort();
+    this.#grids.delete(grid);
+    grid.element.remove();
+  }
+
+  #closeAll() {
+    for (const grid of this.#grids.keys()) this.#close(grid);
+  }
+}
+
+function allNodes() {
+  return cluster.status?.nodes ?? [];
 }
 
 /** What the colours mean. */

@@ -1,6 +1,6 @@
 // Where each shard is, by the newest that was heard: whole lists, and events between them.
 
-/** @import { Happening, Shard } from '../shapes.js' */
+/** @import { Happening, Member, Pool, Shard } from '../shapes.js' */
 
 /**
  * A shard that has another owner.
@@ -20,10 +20,9 @@ export class ShardMap {
    */
   replace(rows) {
     const moved = [];
-    const isFirst = this.rows.length !== rows.length;
     for (const row of rows) {
       const before = this.rows[row.shard];
-      if (!isFirst && before && before.owner !== row.owner) {
+      if (before && before.owner !== row.owner) {
         moved.push({ shard: row.shard, from: before.owner ?? null, to: row.owner ?? null });
       }
     }
@@ -63,6 +62,40 @@ export class ShardMap {
       return row && row.epoch < epoch ? [row] : [];
     });
   }
+}
+
+/**
+ * Returns the nodes that have a pool's labels, or that still store one of its shards.
+ *
+ * @template {Pick<Member, 'id' | 'labels'>} T
+ * @param {Pick<Pool, 'name' | 'labels'>} pool
+ * @param {T[]} nodes
+ * @param {Shard[]} rows
+ */
+export function nodesOfPool(pool, nodes, rows) {
+  const holders = new Set(rows.filter((row) => row.pool === pool.name).flatMap((row) => [row.owner, ...row.replicas]));
+  return nodes.filter((node) => holders.has(node.id) || hasLabels(node, pool));
+}
+
+/**
+ * Returns the nodes that match no pool and store no shard.
+ *
+ * @template {Pick<Member, 'id' | 'labels'>} T
+ * @param {Pick<Pool, 'labels'>[]} pools
+ * @param {T[]} nodes
+ * @param {Shard[]} rows
+ */
+export function nodesWithoutPool(pools, nodes, rows) {
+  const holders = new Set(rows.flatMap((row) => [row.owner, ...row.replicas]));
+  return nodes.filter((node) => !holders.has(node.id) && !pools.some((pool) => hasLabels(node, pool)));
+}
+
+/**
+ * @param {Pick<Member, 'labels'>} node
+ * @param {Pick<Pool, 'labels'>} pool
+ */
+function hasLabels(node, pool) {
+  return Object.entries(pool.labels).every(([key, value]) => node.labels[key] === value);
 }
 
 /**

@@ -26,7 +26,8 @@ export function shardTable(signal) {
   const view = savedState("shard table", { isOpen: false });
   listOwners();
   saveInputs("shards", owner, state);
-  const { element, body } = table("Shards", ["Shard", "State", "Owner", "Replicas", "Weight"]);
+  const { element, body } = table("Shards", ["Shard", "Pool", "State", "Owner", "Replicas", "Weight"]);
+  const poolHead = element.querySelector("thead th:nth-child(2)");
   const before = make("button", { type: "button", click: () => turn(-ROWS_MAX) }, "Previous");
   const after = make("button", { type: "button", click: () => turn(ROWS_MAX) }, "Next");
   const where = make("span", { role: "status" });
@@ -74,6 +75,7 @@ export function shardTable(signal) {
     view.isOpen = details.open;
     if (!details.open) return;
     listOwners();
+    poolHead?.toggleAttribute("hidden", !cluster.hasPools);
     const wanted = cluster.shards.rows.filter(
       (row) => (!owner.value || row.owner === owner.value) && (!state.value || row.state === state.value),
     );
@@ -96,14 +98,18 @@ export function shardTable(signal) {
 
 /** @param {Shard} shard */
 function begin({ shard }) {
+  const pool = cell("Pool");
   const cells = ["State", "Owner", "Replicas", "Weight"].map((head) => cell(head));
   const element = make(
     "tr",
     {},
     make("th", { scope: "row" }, make("a", { href: `#map/${shard}` }, String(shard))),
+    pool,
     ...cells,
   );
   const show = (/** @type {Shard} */ row) => {
+    pool.hidden = !cluster.hasPools;
+    say(pool, cluster.hasPools ? row.pool : "");
     const copies = row.replicas.map((id) => cluster.nameOf(id)).join(", ");
     const texts = [
       STATES[/** @type {keyof typeof STATES} */ (row.state)] ?? row.state,

@@ -9,6 +9,14 @@ import { count } from "./words.js";
 /** @import { Member } from '../shapes.js' */
 /** @import { Moved } from './shard-map.js' */
 
+/**
+ * The part of the cluster that a grid of tiles shows.
+ *
+ * @typedef {object} TileScope
+ * @property {() => Member[]} nodes
+ * @property {string} [pool] Without it, the tiles show the shards of all pools.
+ */
+
 /** Pixels of a square and of the gap behind it, while no node owns more shards than `most`. */
 const SIZES = [
   { most: 60, side: 20, gap: 4 },
@@ -80,6 +88,9 @@ export class Tiles {
   #fresh = new Set();
   /** @type {Set<number>} */
   #planned = new Set();
+  #scope;
+  /** @type {Map<string, number[]> | undefined} The pool's shards by owner. The status only has totals. */
+  #poolShards;
   #chosen = -1;
   #frame = 0;
   #quiet = 0;
@@ -89,8 +100,12 @@ export class Tiles {
   #grid = make("ul", { class: "tiles", "aria-label": "Nodes and their shards" });
   element = make("div", { class: "sky" }, this.#grid, this.#flights.element);
 
-  /** @param {AbortSignal} signal */
-  constructor(signal) {
+  /**
+   * @param {TileScope} scope
+   * @param {AbortSignal} signal
+   */
+  constructor(scope, signal) {
+    this.#scope = scope;
     const restyle = () => this.#restyle();
     const observer = new ResizeObserver(restyle);
     observer.observe(this.#grid);
@@ -100,9 +115,14 @@ export class Tiles {
       clearTimeout(this.#quiet);
     });
     matchMedia("(prefers-color-scheme: dark)").addEventListener("change", restyle, { signal });
-    cluster.watch(["status"], () => this.#showNodes(), signal);
+    // A pool's nodes and their shard counts also depend on the shard list.
+    cluster.watch(scope.pool ? ["status", "shards", "moved"] : ["status"], () => this.#showNodes(), signal);
     cluster.watch(["shards"], () => this.#order(), signal);
-    cluster.addEventListener("moved", () => this.#move(cluster.moved), { signal });
+    const move = () => {
+      const moved = cluster.moved.filter(({ shard }) => this.#includes(shard));
+      if (moved.length > 0) this.#move(moved);
+    };
+    cluster.addEventListener("moved", move, { signal });
   }
 
   /**
@@ -122,16 +142,32 @@ export class Tiles {
    */
   choose(shard) {
     this.#chosen = shard;
-    const replicas = cluster.shards.rows[shard]?.replicas ?? [];
+    const replicas = this.#includes(shard) ? (cluster.shards.rows[shard]?.replicas ?? []) : [];
     for (const [id, tile] of this.#tiles) tile.element.classList.toggle("has-copy", replicas.includes(id));
     this.#drawAll();
   }
 
+  /** @param {number} shard */
+  #includes(shard) {
+    return !this.#scope.pool || cluster.shards.rows[shard]?.pool === this.#scope.pool;
+  }
+
+  /** Returns the shards in scope, by owner. */
+  #shardsByOwner() {
+    /** @type {Map<string, number[]>} */
+    const owned = new Map(this.#scope.nodes().map((node) => [node.id, []]));
+    for (const row of cluster.shards.rows) {
+      if (this.#includes(row.shard)) owned.get(row.owner ?? "")?.push(row.shard);
+    }
+    return owned;
+  }
+
   #showNodes() {
-    const nodes = [...(cluster.status?.nodes ?? [])].sort((one, other) =>
+    const nodes = [...this.#scope.nodes()].sort((one, other) =>
       (one.name || one.id).localeCompare(other.name || other.id, "en", { numeric: true }),
     );
-    const before = this.#tiles.size;
+    const hasChanged = nodes.length !== this.#tiles.size || nodes.some((node) => !this.#tiles.has(node.id));
+    this.#poolShards = this.#scope.pool ? this.#shardsByOwner() : undefined;
     list(
       this.#grid,
       nodes,
@@ -144,7 +180,7 @@ export class Tiles {
     for (const id of this.#tiles.keys()) {
       if (!nodes.some((node) => node.id === id)) this.#tiles.delete(id);
     }
-    if (before !== this.#tiles.size) this.#order();
+    if (hasChanged) this.#order();
   }
 
   /** @param {string} id */
@@ -177,18 +213,14 @@ export class Tiles {
     say(tile.title, node.name || node.id);
     tile.title.setAttribute("href", `#map/node/${node.id}`);
     const state = node.state === "live" ? "" : node.drained ? "drained" : node.state;
-    say(tile.facts, [state, role, count(node.shards_owned, "shard")].filter(Boolean).join(" · "));
-    tile.canvas.setAttribute(
-      "aria-label",
-      `${count(node.shards_owned, "shard")} on ${node.name || node.id}, listed in the shard table below`,
-    );
+    const shards = count(this.#poolShards?.get(node.id)?.length ?? node.shards_owned, "shard");
+    say(tile.facts, [state, role, shards].filter(Boolean).join(" · "));
+    tile.canvas.setAttribute("aria-label", `${shards} on ${node.name || node.id}, listed in the shard table below`);
   }
 
   /** Puts all squares in the order of their numbers. */
   #order() {
-    /** @type {Map<string, number[]>} */
-    const owned = new Map([...this.#tiles.keys()].map((id) => [id, []]));
-    for (const row of cluster.shards.rows) owned.get(row.owner ?? "")?.push(row.shard);
+    const owned = this.#shardsByOwner();
     const most = Math.max(0, ...[...owned.values()].map((shards) => shards.length));
     this.#size = SIZES.find((size) => most <= size.most) ?? this.#size;
     if (this.#flights.isEmpty) {

@@ -73,6 +73,7 @@ function described(why) {
       {},
       `Shard ${why.shard} ${STATES[/** @type {keyof typeof STATES} */ (why.state)] ?? STATES.unknown}`,
     ),
+    cluster.hasPools && why.pool && make("p", {}, `Pool: ${why.pool}`),
     why.not_served && make("p", { class: "result bad" }, cluster.named(why.not_served)),
     ...(why.missing_components ?? []).map((node) => make("p", { class: "result bad" }, cluster.named(node))),
     why.pending &&

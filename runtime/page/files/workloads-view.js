@@ -199,7 +199,7 @@ function one(name, signal) {
     list(
       versions,
       running,
-      (version) => `${version.version} ${version.state} ${workload.canary?.share}`,
+      (version) => `${version.version} ${version.state} ${workload.canary?.share} ${workload.shard_count}`,
       () => versionCard(workload, current),
     );
     const kept = workload.versions.filter((version) => version.state === "kept").reverse();

@@ -10,6 +10,7 @@ pub const WORKLOAD_SUFFIX: &str = "-objects";
 pub const ID_DIGITS: usize = 64;
 /// The number of digits before an ID's checksum. The format is defined in the SDK's `cloudflare/id.js`.
 const UNIQUE_DIGITS: usize = 56;
+
 /// The configuration value in which the build of a Wrangler project lists its classes, including deleted
 /// ones. It is empty in a project that has only cron triggers.
 const CLASSES_SETTING: &str = "SHARDLOOM_CLASSES";

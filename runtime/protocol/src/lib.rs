@@ -10,6 +10,7 @@
 //! - [`peer`]: all requests between servers, with [`objects`], [`timers`], [`messages`], [`live`], [`load`],
 //!   [`listing`], [`sql`] and [`secret_keys`];
 //! - [`shard_file`]: a shard's state in a backup; [`saved`]: the workloads in a backup;
+//! - [`layout`]: the pools and shards of a workload's keys; [`reshard`]: the requests that move them;
 //! - [`waits`]: why a timer or a message has not run.
 
 pub mod access_rules;
@@ -25,6 +26,7 @@ pub mod gateway;
 pub mod grant;
 pub mod history;
 pub mod key_from;
+pub mod layout;
 pub mod listing;
 pub mod live;
 pub mod load;
@@ -35,6 +37,7 @@ pub mod operation;
 pub mod origin;
 pub mod peer;
 pub mod placement;
+pub mod reshard;
 pub mod saved;
 pub mod secret_keys;
 pub mod shard_file;

@@ -32,6 +32,7 @@ use crate::objects::{
 };
 use crate::operation::ForwardedOperation;
 use crate::placement::{ComparisonReport, ComparisonRequest};
+use crate::reshard::{ReshardReply, ReshardRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
 use crate::sql::{DatabasePart, ReadDatabase, SqlCall};
@@ -193,6 +194,8 @@ pub enum PeerRequest {
     MethodCounts(String),
     /// Runs an operation on the shard's owner. Gets a call's reply.
     Operation(Box<ForwardedOperation>),
+    /// Runs a step of a reshard on the shards that the receiver serves.
+    Reshard(Box<ReshardRequest>),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -269,6 +272,7 @@ pub enum PeerReply {
     ObjectSizes(Result<NodePage<(String, u64)>, String>),
     HistoryLosses(Vec<String>),
     MethodCounts(Vec<(VersionCount, Vec<MethodCount>)>),
+    Resharded(ReshardReply),
 }
 
 /// The deployed workloads that one node cannot run, because it has not compiled one of their components.
@@ -434,6 +438,8 @@ pub enum ComponentRole {
     ShardFunction,
     /// Computes shard weights.
     Weigher,
+    /// Maps keys to pools. Needs format level 12.
+    PoolFunction,
 }
 
 /// A shard's load across all workloads, smoothed over several seconds.

@@ -13,6 +13,7 @@ use shardloom_sharding::ids::ShardId;
 use crate::access_rules::AccessRules;
 use crate::digest::Digest;
 use crate::key_from::KeyFrom;
+use crate::layout::{DEFAULT_POOLS, Layout, LayoutRef, PoolLayout};
 use crate::workload::{StateScope, WorkloadSpec};
 
 /// The deployment state and metadata that a backup saves for a workload.
@@ -27,8 +28,13 @@ pub enum SavedWorkloadState {
     Rows,
     /// The workload was undeployed, and its object-scoped state may remain.
     ObjectsLeft(UndeployedWorkload),
-    /// The workload was undeployed, and its state keeps these access rules. Requires level 12.
-    Protected { remains: UndeployedWorkload, scope: StateScope, rules: Box<AccessRules> },
+    /// The workload was undeployed, and its state keeps these access rules and pools. Requires level 12.
+    Protected {
+        remains: UndeployedWorkload,
+        scope: StateScope,
+        rules: Box<AccessRules>,
+        pools: Box<PoolLayout>,
+    },
 }
 
 /// A deployed workload with all its versions.
@@ -78,16 +84,20 @@ pub struct UndeployedWorkload {
 }
 
 impl SavedWorkloadState {
-    /// Returns the variant for an undeployed workload whose state has this scope and these rules.
+    /// Returns the variant for an undeployed workload with this scope, these rules and these pools.
     pub fn undeployed(
         remains: UndeployedWorkload,
         scope: StateScope,
         rules: AccessRules,
+        pools: PoolLayout,
     ) -> SavedWorkloadState {
         match scope {
-            _ if !rules.is_default() => {
-                SavedWorkloadState::Protected { remains, scope, rules: Box::new(rules) }
-            }
+            _ if !rules.is_default() || !pools.is_default() => SavedWorkloadState::Protected {
+                remains,
+                scope,
+                rules: Box::new(rules),
+                pools: Box::new(pools),
+            },
             StateScope::Shard => SavedWorkloadState::Undeployed(remains),
             StateScope::Object => SavedWorkloadState::ObjectsLeft(remains),
         }
@@ -120,13 +130,40 @@ impl SavedWorkloadState {
         }
     }
 
+    /// Returns the layout of the workload's state.
+    pub fn layout(&self) -> LayoutRef<'_> {
+        let shard_function = self.remains().and_then(|remains| remains.shard_function);
+        match self {
+            SavedWorkloadState::Deployed(workload)
+                if let Some(current) = workload.version(workload.current) =>
+            {
+                current.spec.layout()
+            }
+            SavedWorkloadState::Protected { pools, .. } => LayoutRef { shard_function, pools },
+            _ => LayoutRef { shard_function, pools: &DEFAULT_POOLS },
+        }
+    }
+
+    /// Replaces the layout. A workload of which only rows are known has none.
+    pub fn set_layout(&mut self, layout: &Layout) {
+        if let SavedWorkloadState::Deployed(workload) = self {
+            workload.versions.iter_mut().for_each(|version| version.spec.set_layout(layout));
+        } else if let Some(remains) = self.remains() {
+            let remains = UndeployedWorkload { shard_function: layout.shard_function, ..remains.clone() };
+            let (scope, rules) = (self.remaining_scope(), self.remaining_rules());
+            *self = SavedWorkloadState::undeployed(remains, scope, rules, layout.pools.clone());
+        }
+    }
+
     /// Returns the components of all versions, possibly with duplicates.
     pub fn components(&self) -> impl Iterator<Item = Digest> {
         let versions = match self {
             SavedWorkloadState::Deployed(workload) => &workload.versions[..],
             _ => &[],
         };
-        versions.iter().flat_map(|saved| iter::once(saved.spec.component).chain(saved.spec.shard_function))
+        versions
+            .iter()
+            .flat_map(|saved| iter::once(saved.spec.component).chain(saved.spec.layout().components()))
     }
 }
 
@@ -154,6 +191,7 @@ impl SavedWorkload {
         };
         let scope = spec.map_or(StateScope::Shard, |spec| spec.state_scope);
         let rules = spec.map(|spec| AccessRules::new(spec, self.require_labels.clone()));
-        SavedWorkloadState::undeployed(remains, scope, rules.unwrap_or_default())
+        let pools = spec.map(|spec| spec.pools.clone()).unwrap_or_default();
+        SavedWorkloadState::undeployed(remains, scope, rules.unwrap_or_default(), pools)
     }
 }

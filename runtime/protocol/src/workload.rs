@@ -16,6 +16,7 @@ use crate::admission::{AuthMode, HostName, KeyLimit};
 use crate::digest::Digest;
 use crate::grant::Grant;
 use crate::key_from::KeyFrom;
+use crate::layout::PoolLayout;
 use crate::origin::Origin;
 
 /// The longest that a workload's calls may wait, which is enough for a slow answer of a language model. The
@@ -88,6 +89,8 @@ pub struct WorkloadSpec {
     /// The full names of the workloads that the code knows under other names, such as `billing` for
     /// `billing@sandbox`. Any other name refers to a workload of the same environment.
     pub links: BTreeMap<String, String>,
+    /// The pools of the workload's keys. A deploy that omits it keeps the current ones.
+    pub pools: PoolLayout,
 }
 
 impl WorkloadSpec {
@@ -130,6 +133,7 @@ impl WorkloadSpec {
             interrupting,
             history_seconds,
             links,
+            pools,
         } = self;
         let mut entries = Vec::new();
         entries
@@ -149,6 +153,10 @@ impl WorkloadSpec {
         ));
         let links = links.iter().map(|(name, target)| format!("{name}={target}"));
         entries.extend(DeploySetting::repeated("link", links));
+        entries.extend(DeploySetting::single("pool", pools.pool.as_ref()));
+        let prefixes = pools.prefixes.iter().map(|(prefix, pool)| format!("{prefix}={pool}"));
+        entries.extend(DeploySetting::repeated("pool-prefix", prefixes));
+        entries.extend(DeploySetting::single("pool-function", pools.function.as_ref()));
         entries
     }
 
@@ -178,6 +186,17 @@ impl WorkloadSpec {
                 let (name, target) = link.split_once('=').ok_or("a link must be NAME=WORKLOAD")?;
                 self.links.insert(name.to_owned(), target.to_owned());
             }
+            ("pool", pool) => self.pools.pool = Some(pool.to_owned()),
+            ("pool-prefix", rule) => {
+                let (prefix, pool) = rule.rsplit_once('=').ok_or("a pool prefix must be PREFIX=POOL")?;
+                self.pools.prefixes.insert(prefix.to_owned(), pool.to_owned());
+            }
+            ("pool-function", digest) => self.pools.function = Some(digest.parse()?),
+            ("pool-shards", count) => {
+                let (pool, count) = count.split_once('=').ok_or("a shard count must be POOL=COUNT")?;
+                self.pools.shard_counts.insert(pool.to_owned(), count.parse()?);
+            }
+            ("jurisdictions", "") => self.pools.jurisdictions = true,
             _ => self.grants.push(Grant::from_stored(entry)?),
         }
         Ok(())

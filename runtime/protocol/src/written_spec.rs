@@ -39,7 +39,9 @@ pub(crate) fn serialize<S: Serializer>(spec: &WorkloadSpec, serializer: S) -> Re
     let stated =
         spec.stated_host_only.iter().flat_map(|set| [""].into_iter().chain(set.iter().map(String::as_str)));
     let stated = stated.map(|target| format!("stated-host-only:{target}"));
-    let grants = grants.chain(later_limits).chain(stated).collect();
+    let counts = spec.pools.shard_counts.iter().map(|(pool, count)| format!("pool-shards:{pool}={count}"));
+    let jurisdictions = spec.pools.jurisdictions.then(|| "jurisdictions:".to_owned());
+    let grants = grants.chain(later_limits).chain(stated).chain(counts).chain(jurisdictions).collect();
     let limits = WorkloadLimits {
         event_bytes: None,
         subscribers: None,
@@ -143,10 +145,14 @@ mod tests {
             "resident:",
             "interrupting:cancel",
             "link:billing=billing@sandbox",
+            "pool:eu",
+            "pool-prefix:a=b:=us",
             "event-bytes:1000",
             "subscribers:20",
             "stated-host-only:",
             "stated-host-only:/a:b",
+            "pool-shards:eu=16",
+            "jurisdictions:",
         ];
         let mut spec = WorkloadSpec::default();
         entries.iter().rev().for_each(|entry| spec.apply_entry(entry).unwrap());

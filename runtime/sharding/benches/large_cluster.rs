@@ -10,10 +10,15 @@ use divan::{Bencher, black_box};
 use shardloom_sharding::ids::{DiskId, Epoch, NodeId, Replica};
 use shardloom_sharding::map::ShardMap;
 use shardloom_sharding::map_codec::{decode_map, encode_map};
-use shardloom_sharding::plan::{Member, MemberStatus, PlanSettings, PlannedChange, Zone, plan_with_reasons};
+use shardloom_sharding::plan::{
+    Constraints, GroupInputs, Groups, Member, MemberStatus, PlanSettings, PlannedChange, Zone,
+    plan_with_reasons,
+};
 
 const SHARDS: u32 = 100_000;
 const NODES: u64 = 1_000;
+const POOLS: u32 = 20;
+
 /// The threshold is the one that applies while a cluster with the default settings is rebalancing.
 const SETTINGS: PlanSettings = PlanSettings { replicas: 3, threshold_percent: 5, moves_max: None };
 
@@ -43,25 +48,50 @@ struct Cluster {
     members: Vec<Member>,
     weights: Vec<u32>,
     sizes_mib: Vec<u32>,
+    groups: Groups,
 }
 
 impl Cluster {
     fn new(zones: u64) -> Cluster {
         let members = (0..NODES).map(|number| member(number, zones)).collect();
-        Cluster { map: ShardMap::new(SHARDS), members, weights: Vec::new(), sizes_mib: Vec::new() }
+        Cluster {
+            map: ShardMap::new(SHARDS),
+            members,
+            weights: Vec::new(),
+            sizes_mib: Vec::new(),
+            groups: Groups::default(),
+        }
+    }
+
+    /// Each pool has its own nodes.
+    fn with_pools(zones: u64) -> Cluster {
+        let pool = |number: u32| {
+            let outside = (0..NODES).filter(|node| node % u64::from(POOLS) != u64::from(number));
+            let outside = outside.map(|node| member(node, zones).replica.node).collect();
+            let size = SHARDS / POOLS;
+            (number * size..(number + 1) * size, Constraints { outside, ..Constraints::default() })
+        };
+        Cluster { groups: Groups::new((0..POOLS).map(pool)), ..Cluster::new(zones) }
     }
 
     fn settled(zones: u64) -> Cluster {
-        let mut cluster = Cluster::new(zones);
-        for PlannedChange { change, .. } in cluster.plan() {
-            cluster.map.assign(change.shard, Epoch(1), Some(change.owner), &change.replicas).unwrap();
+        Cluster::new(zones).settle()
+    }
+
+    fn settle(mut self) -> Cluster {
+        for PlannedChange { change, .. } in self.plan() {
+            self.map.assign(change.shard, Epoch(1), Some(change.owner), &change.replicas).unwrap();
         }
-        cluster
+        self
     }
 
     fn plan(&self) -> Vec<PlannedChange> {
-        let Cluster { map, members, weights, sizes_mib } = black_box(self);
-        plan_with_reasons(map, members, weights, Some(sizes_mib), &SETTINGS, &BTreeSet::new())
+        let Cluster { map, members, weights, sizes_mib, groups } = black_box(self);
+        let (sizes_mib, cooling_down) = (Some(&sizes_mib[..]), &BTreeSet::new());
+        let inputs = GroupInputs { map, members, weights, sizes_mib, settings: SETTINGS, cooling_down };
+        groups.plan(&inputs, |&GroupInputs { map, members, weights, sizes_mib, settings, cooling_down }| {
+            plan_with_reasons(map, members, weights, sizes_mib, &settings, cooling_down)
+        })
     }
 }
 
@@ -94,6 +124,19 @@ mod planning {
     #[divan::bench(args = [1, 3])]
     fn first_map(bencher: Bencher<'_, '_>, zones: u64) {
         let cluster = Cluster::new(zones);
+        bencher.bench_local(|| cluster.plan());
+    }
+
+    #[divan::bench(args = [1, 3])]
+    fn first_map_in_pools(bencher: Bencher<'_, '_>, zones: u64) {
+        let cluster = Cluster::with_pools(zones);
+        bencher.bench_local(|| cluster.plan());
+    }
+
+    #[divan::bench(args = [1, 3])]
+    fn node_lost_in_pools(bencher: Bencher<'_, '_>, zones: u64) {
+        let mut cluster = Cluster::with_pools(zones).settle();
+        cluster.members[17].status = MemberStatus::Lost;
         bencher.bench_local(|| cluster.plan());
     }
 

@@ -78,12 +78,20 @@ impl fmt::Display for CanaryShare {
     }
 }
 
-/// Returns the canary's shards in ascending order. The result is deterministic in the arguments.
-pub fn choose(map: &ShardMap, share: CanaryShare, workload: &str, version: u64) -> Vec<ShardId> {
+/// Returns the canary's share of the workload's `shards`, in ascending order. The result is deterministic in
+/// the arguments.
+pub fn choose(
+    map: &ShardMap,
+    shards: &[ShardId],
+    share: CanaryShare,
+    workload: &str,
+    version: u64,
+) -> Vec<ShardId> {
     let mut by_owner: BTreeMap<Option<NodeId>, Vec<(u64, ShardId)>> = BTreeMap::new();
     let mut hash_input = [workload.as_bytes(), &version.to_le_bytes()].concat();
     let prefix_len = hash_input.len();
-    for shard in map.shards() {
+    let canary_count = share.shard_count(shards.len() as u32) as usize;
+    for &shard in shards {
         hash_input.truncate(prefix_len);
         hash_input.extend(shard.0.to_le_bytes());
         by_owner.entry(map.owner(shard)).or_default().push((hash(&hash_input), shard));
@@ -99,7 +107,6 @@ pub fn choose(map: &ShardMap, share: CanaryShare, workload: &str, version: u64) 
         }
     }
     order.sort_unstable();
-    let canary_count = share.shard_count(map.shard_count()) as usize;
     let mut canary_shards: Vec<ShardId> =
         order.into_iter().take(canary_count).map(|(_, _, shard)| shard).collect();
     canary_shards.sort_unstable();
@@ -110,6 +117,10 @@ pub fn choose(map: &ShardMap, share: CanaryShare, workload: &str, version: u64) 
 mod tests {
     use super::*;
     use crate::ids::{DiskId, Epoch, Replica};
+
+    fn choose(map: &ShardMap, share: CanaryShare, workload: &str, version: u64) -> Vec<ShardId> {
+        super::choose(map, &Vec::from_iter(map.shards()), share, workload, version)
+    }
 
     fn share(text: &str) -> CanaryShare {
         text.parse().unwrap()

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
 use crate::ids::{Epoch, NodeId, Replica, ShardId};
+use crate::map::ShardMap;
 
 /// The replicas of one shard. Three are stored inline, because most clusters use that many.
 pub type Replicas = SmallVec<Replica, 3>;
@@ -22,4 +23,13 @@ pub struct Change {
     pub owner: NodeId,
     /// The new replicas, on distinct nodes.
     pub replicas: Replicas,
+}
+
+impl Change {
+    /// Returns the nodes that get ownership or a replica which they do not have in `map`.
+    pub fn additions<'a>(&'a self, map: &'a ShardMap) -> impl Iterator<Item = NodeId> + 'a {
+        let replicas = self.replicas.iter().filter(|new| map.replicas(self.shard).all(|old| old != **new));
+        let owner = Some(self.owner).filter(|owner| map.owner(self.shard) != Some(*owner));
+        replicas.map(|replica| replica.node).chain(owner)
+    }
 }

@@ -7,6 +7,7 @@
 //! - [`ids`]: node, shard and log identifiers.
 //! - [`key`]: maps a key to its shard.
 //! - [`map`]: maps a shard to its owner, replicas and epoch.
+//! - [`pools`]: divides the map into named ranges. [`shard_table`] holds a value for each shard.
 //! - [`change`]: the changes in a proposal.
 //! - [`map_codec`]: the encoding of maps and changes.
 //! - [`canary`]: chooses the shards that run a new version first.
@@ -32,9 +33,11 @@ pub mod map;
 pub mod map_codec;
 pub mod messages;
 pub mod plan;
+pub mod pools;
 pub mod protocol;
 pub mod requests;
 pub mod route;
+pub mod shard_table;
 pub mod tasks;
 pub mod timers;
 pub mod tolerance;

@@ -7,9 +7,10 @@ mod table;
 
 use std::fmt;
 
-use crate::ids::{Epoch, NodeId, Replica, ShardId};
 use table::ReplicaTable;
 pub(crate) use table::{SLOTS_MAX, ShardCounts, Slot};
+
+use crate::ids::{Epoch, NodeId, Replica, ShardId};
 
 /// Maximum number of shards in a cluster. This keeps a map entry in the control log to hundreds of kilobytes.
 pub const SHARD_COUNT_MAX: u32 = 65_536;
@@ -106,6 +107,32 @@ impl ShardMap {
             epoch_sums: vec![0; (shard_count as usize).div_ceil(BLOCK_SHARDS)],
             newest_epoch: Epoch(0),
         }
+    }
+
+    /// Appends `count` unassigned shards. The caller must keep the total within [`MAP_SHARDS_MAX`].
+    pub fn add_shards(&mut self, count: u32) {
+        self.rows.resize(self.rows.len() + count as usize, MapRow::UNSET);
+        self.epoch_sums.resize(self.rows.len().div_ceil(BLOCK_SHARDS), 0);
+    }
+
+    /// Returns a map of only these shards, which are numbered in the given order.
+    pub fn select(&self, shards: &[ShardId]) -> ShardMap {
+        let (replicas, indices) = self.table.sorted();
+        let mut counts = vec![ShardCounts::default(); replicas.len()];
+        let mut select_row = |shard: &ShardId| {
+            let mut row = self.rows[shard.index()];
+            for slot in &mut row.replicas[..usize::from(row.replica_count)] {
+                *slot = Slot(indices[slot.index()]);
+                counts[slot.index()].held += 1;
+            }
+            if row.owner != Slot::NONE {
+                row.owner = Slot(indices[row.owner.index()]);
+                counts[row.owner.index()].owned += 1;
+            }
+            row
+        };
+        let rows = shards.iter().map(&mut select_row).collect();
+        ShardMap::from_parts(rows, &replicas, &counts)
     }
 
     pub fn shard_count(&self) -> u32 {

@@ -11,6 +11,8 @@
 //! The first three steps place shards in bundles, to keep the number of distinct replica sets low
 //! (`replica_sets`). Weights have no effect on them, unless shards have only one replica.
 //!
+//! A map with pools is planned one group of pools at a time (`groups`).
+//!
 //! If any member may own shards, each shard has a replica on such a member.
 //!
 //! The target depends only on the members, the weights and the sizes, never on the map, and every step
@@ -23,6 +25,7 @@
 mod balance;
 mod draft;
 mod eligibility;
+mod groups;
 mod load_table;
 mod owner_balance;
 mod owner_swap;
@@ -38,18 +41,19 @@ mod weights;
 
 use std::collections::BTreeSet;
 
-use crate::change::Change;
-use crate::ids::{Replica, ShardId};
-use crate::map::{REPLICAS_MAX, ShardMap};
-use draft::{Draft, PlanStep};
-use peers::Peers;
-use weights::Weights;
-
 pub use balance::{NodeBalance, balance};
+use draft::{Draft, PlanStep};
 pub(crate) use eligibility::EligibleNodes;
+pub use groups::{Constraints, Group, GroupInputs, Groups};
+use peers::Peers;
 pub use reason::{PlannedChange, Reason};
 pub use replica_sets::SETS_PER_NODE;
 pub use weights::WEIGHT_MAX;
+use weights::Weights;
+
+use crate::change::Change;
+use crate::ids::{Replica, ShardId};
+use crate::map::{REPLICAS_MAX, ShardMap};
 
 /// The lowest threshold for balancing replicas of different sizes, in percent. Sizes are estimates, and an
 /// exact balance would split many replica sets for no benefit.

@@ -7,6 +7,7 @@
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
 use crate::ids::Epoch;
@@ -167,6 +168,15 @@ impl<Q: TaskQueue, R: Rules> ShardTasks<Q, R> {
             let (workload, is_object) = parse_name(name);
             task.stop_when_idle = is_object || !is_needed(workload, task.epoch);
             !task.stop_when_idle
+        })
+    }
+
+    /// Returns whether a workload has an unfinished call that is not a query.
+    pub fn has_calls(&self, workload: &str) -> bool {
+        let from_workload = self.tasks.range::<str, _>((Bound::Included(workload), Bound::Unbounded));
+        from_workload.take_while(|(name, _)| parse_name(name).0 == workload).any(|(name, task)| {
+            let is_reader = name.matches(KEY_SEPARATOR).count() == 2 && !name.ends_with(KEY_SEPARATOR);
+            !is_reader && !task.is_idle(self.rules)
         })
     }
 

@@ -1,6 +1,7 @@
-// Builds a shard function or a weigher: bundles its source, and embeds the bundle in QuickJS. The component has no imports.
+// Builds a shard function, pool function or weigher: bundles its source, and embeds the bundle in QuickJS.
+// The component has no imports.
 //
-//     node componentize-placement.js SOURCE --world shard-function|shard-weigher-v2 --wit DIR --out FILE
+//     node componentize-placement.js SOURCE --world WORLD --wit DIR --out FILE
 
 /// <reference types="node" />
 
@@ -15,13 +16,14 @@ import { componentize } from "./engine.js";
 import { nativeEngine, withoutNativeEncodings } from "./polyfills.js";
 import { textFiles } from "./text-files.js";
 
-const USAGE = "usage: componentize-placement.js SOURCE --world shard-function|shard-weigher-v2 --wit DIR --out FILE";
-
 /** For each world: the function that the source exports, its adapter, and the export of the component. */
 const WORLDS = new Map([
   ["shard-function", { source: "shardOf", adapter: "shard-function.js", exported: "shardOf" }],
+  ["pool-function", { source: "poolOf", adapter: "pool-function.js", exported: "poolOf" }],
   ["shard-weigher-v2", { source: "weigh", adapter: "weigher.js", exported: "weighShards" }],
 ]);
+
+const USAGE = `usage: componentize-placement.js SOURCE --world ${[...WORLDS.keys()].join("|")} --wit DIR --out FILE`;
 
 /** Globals that QuickJS lacks and that need no imports. A bundle includes only those that it uses. */
 const GLOBALS = ["placement/console.js", "web/clone.js", "web/text.js", "web/url.js"];

@@ -3,12 +3,13 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 
-import { ShardMap, numbers } from "../../../runtime/page/files/shard-map.js";
+import { ShardMap, nodesOfPool, nodesWithoutPool, numbers } from "../../../runtime/page/files/shard-map.js";
 import { bytes, callTarget, latency, quoted, segment, span } from "../../../runtime/page/files/words.js";
 
 /** @param {Partial<import('../../../runtime/page/shapes.js').Shard>} more */
 const shard = (more) => ({
   shard: 0,
+  pool: "default",
   owner: "a",
   replicas: ["a"],
   epoch: 5,
@@ -63,6 +64,29 @@ test("events move shards, unless the list that is known is newer", () => {
   assert.deepEqual(map.replace([shard({ epoch: 8 }), shard({ shard: 1, epoch: 9 })]), [
     { shard: 0, from: "b", to: "a" },
   ]);
+});
+
+test("a longer shard list reports moves, but not the added shards", () => {
+  const map = new ShardMap();
+  map.replace([shard({})]);
+  assert.deepEqual(map.replace([shard({ owner: "b" }), shard({ shard: 1, pool: "eu" })]), [
+    { shard: 0, from: "a", to: "b" },
+  ]);
+  assert.equal(map.rows.length, 2);
+});
+
+test("a pool shows nodes that have its labels or still store its shards", () => {
+  const pool = { name: "eu", labels: { region: "eu" } };
+  const nodes = Object.entries({ a: "us", b: "eu", c: "us", d: "us" }).map(([id, region]) => ({
+    id,
+    labels: { region },
+  }));
+  const rows = [shard({}), shard({ shard: 1, pool: "eu", owner: "c", replicas: ["c"] })];
+  const ids = (/** @type {typeof nodes} */ found) => found.map((node) => node.id);
+  assert.deepEqual(ids(nodesOfPool(pool, nodes, rows)), ["b", "c"]);
+  assert.deepEqual(ids(nodesOfPool({ name: "default", labels: {} }, nodes, rows)), ["a", "b", "c", "d"]);
+  assert.deepEqual(ids(nodesWithoutPool([pool], nodes, rows)), ["d"]);
+  assert.deepEqual(nodesWithoutPool([pool, { labels: {} }], nodes, rows), []);
 });
 
 test("ranges of shards are read", () => {

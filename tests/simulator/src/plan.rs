@@ -87,6 +87,9 @@ pub(crate) enum Mutation {
     EarlyReply,
     EarlyAck,
     TimerRefire,
+    ReshardDrain,
+    ReshardPause,
+    ReshardRetry,
     LogSync,
     TableSync,
     ManifestSync,
@@ -98,6 +101,7 @@ pub(crate) enum Stream {
     Timing,
     Faults,
     Scenario,
+    Reshards,
 }
 
 impl Plan {

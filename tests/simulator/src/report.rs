@@ -16,6 +16,7 @@ pub(crate) struct Report {
     pub(crate) switches: u64,
     pub(crate) hashes: BTreeMap<String, u64>,
     pub(crate) faults: FaultCounts,
+    pub(crate) reshards: ReshardCounts,
     /// The run had to compile a guest, so a replay would differ.
     pub(crate) disturbed: bool,
 }
@@ -26,4 +27,10 @@ pub(crate) type FaultCounts = BTreeMap<FaultKind, FaultCount>;
 pub(crate) struct FaultCount {
     pub(crate) injections: u64,
     pub(crate) effects: u64,
+}
+
+#[derive(Clone, Copy, Default, Serialize, Deserialize)]
+pub(crate) struct ReshardCounts {
+    pub(crate) completed: u64,
+    pub(crate) aborted: u64,
 }

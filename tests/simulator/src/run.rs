@@ -29,6 +29,7 @@ pub(crate) fn main() -> Result<()> {
         switches: world().switches.load(Ordering::Relaxed),
         hashes: hashes.map(|(name, hash)| (name.to_owned(), hash.get())).into(),
         faults: nemesis.counts,
+        reshards: scenarios::reshards::counts(),
         disturbed: world().disturbed.load(Ordering::Relaxed),
     };
     println!("{}", serde_json::to_string(&report)?);

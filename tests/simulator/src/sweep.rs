@@ -13,7 +13,7 @@ use shardloom_harness::artefacts;
 use shardloom_harness::clients::run_clients;
 
 use crate::plan::{FaultKind, Mutation, Plan, RunOptions, Scenario, name};
-use crate::report::{FAULT_SOURCE, FaultCounts, Report};
+use crate::report::{FAULT_SOURCE, FaultCounts, Report, ReshardCounts};
 use crate::sandbox::Sandbox;
 use crate::scenarios;
 
@@ -60,6 +60,7 @@ struct Totals {
     runs: u64,
     simulated_seconds: u64,
     faults: FaultCounts,
+    reshards: ReshardCounts,
     failed_seeds: Vec<u64>,
 }
 
@@ -205,6 +206,8 @@ impl Totals {
     fn add(&mut self, seed: u64, report: &Report) {
         self.runs += 1;
         self.simulated_seconds += report.simulated_seconds;
+        self.reshards.completed += report.reshards.completed;
+        self.reshards.aborted += report.reshards.aborted;
         self.failed_seeds.extend(report.violation.as_ref().map(|_| seed));
         for (kind, count) in &report.faults {
             let total = self.faults.entry(*kind).or_default();
@@ -223,6 +226,10 @@ impl Totals {
                 kind.effect()
             );
         }
+        println!(
+            "{} reshards completed, and {} were aborted",
+            self.reshards.completed, self.reshards.aborted
+        );
         let (passed, seconds) = (self.runs - self.failed_seeds.len() as u64, started.elapsed().as_secs());
         println!(
             "{passed} of {} seeds passed: {} simulated seconds in {seconds} s",
@@ -245,6 +252,13 @@ impl Totals {
         for kind in FaultKind::value_variants().iter().filter(|_| self.runs >= EFFECT_SEEDS_MIN) {
             let is_proven = self.faults.get(kind).map_or(!expects_all_kinds, |count| count.effects > 0);
             ensure!(is_proven, "the fault {} had no effect in {} seeds", name(kind), self.runs);
+        }
+        if expects_all_kinds && self.runs >= EFFECT_SEEDS_MIN {
+            let ReshardCounts { completed, aborted } = self.reshards;
+            ensure!(
+                completed > 0 && aborted > 0,
+                "{completed} reshards completed, and {aborted} were aborted"
+            );
         }
         Ok(())
     }

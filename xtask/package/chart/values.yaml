@@ -51,6 +51,12 @@ domain: cluster.local
 # Environment variables for each node, such as SHARDLOOM_LOG. Use SHARDLOOM_SET to override any setting.
 env: {}
 
+# Shardloom labels for groups of nodes, which pools select. A node's ordinal is the number in its pod's name. If
+# groups set the same label for a node, the last one applies. A change restarts all pods. For example:
+#   - ordinals: [3, 4, 5]
+#     labels: {tenant: acme}
+nodeLabels: []
+
 # Scheduled backups to an S3 bucket.
 backup:
   # s3://BUCKET/PREFIX. If empty, no backups are scheduled.

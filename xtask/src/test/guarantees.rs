@@ -14,6 +14,10 @@ pub(super) const TESTS: &[&str] = &[
     "timers::timers_fire_once_despite_crashes",
     // A procedure that copies data loses no write.
     "fences::no_write_commits_after_a_fence",
+    "pools::growth_fails_no_call_and_survives_restart",
+    "pools::reshard::failed_reshard_keeps_the_old_layout",
+    "pools::reshard::writes_and_messages_stay_in_order",
+    "pools::tenants_stay_in_their_regions",
     "procedures::change_the_shard_function",
     "operations::lost_command::lost_restore_leaves_old_rows_or_new_ones",
     // Access gets weaker only if a request asks for that.

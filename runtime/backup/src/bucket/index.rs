@@ -113,7 +113,7 @@ impl BackupIndex {
 
     pub(super) fn parse(bucket: &Bucket, id: BackupId, bytes: &[u8]) -> anyhow::Result<BackupIndex> {
         let parse = || {
-            manifest::check_format(bytes, manifest::PARTIAL_FORMAT)?;
+            manifest::check_format(bytes, manifest::POOLS_FORMAT)?;
             let index: BackupIndex = serde_json::from_slice(bytes)?;
             checksum::verify(bytes, &index.manifest.written_by)?;
             index.manifest.validate()?;

@@ -230,7 +230,7 @@ mod tests {
         let keys = || Vec::from_iter(bucket.list("data").unwrap().into_iter().map(|object| object.key));
         Blob::upload(&bucket, id, blob::digest(b"rows"), b"rows").unwrap();
         bucket.put("data/notes.txt", Vec::new()).unwrap();
-        bucket.put(&index::key(id), br#"{"format": 3}"#.to_vec()).unwrap();
+        bucket.put(&index::key(id), br#"{"format": 4}"#.to_vec()).unwrap();
         assert!(job.run(&bucket).is_err_and(|error| format!("{error:#}").contains("newer release")));
         assert_eq!(keys().len(), 2);
         bucket.delete([index::key(id)]).unwrap();

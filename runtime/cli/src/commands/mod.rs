@@ -62,6 +62,11 @@ pub enum Command {
     Audit(monitor::audit::Audit),
     Weigher(placement::weigher::Weigher),
     ShardFunction(placement::shard_function::ShardFunction),
+    Pools(placement::pools::Pools),
+    Pool(placement::pools::Pool),
+    PoolFunction(placement::pool_function::PoolFunction),
+    Reshard(placement::reshard::Reshard),
+
     Plan(placement::plan::Plan),
     Rebalance(placement::rebalance::Rebalance),
     Settings(cluster::settings::Settings),
@@ -122,6 +127,11 @@ impl Command {
             Command::Audit(audit) => audit.run(global),
             Command::Weigher(weigher) => weigher.run(global),
             Command::ShardFunction(function) => function.run(global),
+            Command::Pools(pools) => pools.run(global),
+            Command::Pool(pool) => pool.run(global),
+            Command::PoolFunction(function) => function.run(global),
+            Command::Reshard(reshard) => reshard.run(global),
+
             Command::Plan(plan) => plan.run(global),
             Command::Rebalance(rebalance) => rebalance.run(global),
             Command::Settings(settings) => settings.run(global),

@@ -18,12 +18,13 @@ pub enum FileSet {
     PythonPlacement,
     C,
     CShardFunction,
+    CPoolFunction,
     CWeigher,
     Go,
 }
 
 impl FileSet {
-    pub const ALL: [FileSet; 11] = [
+    pub const ALL: [FileSet; 12] = [
         FileSet::Templates,
         FileSet::Wit,
         FileSet::Rust,
@@ -33,6 +34,7 @@ impl FileSet {
         FileSet::PythonPlacement,
         FileSet::C,
         FileSet::CShardFunction,
+        FileSet::CPoolFunction,
         FileSet::CWeigher,
         FileSet::Go,
     ];
@@ -46,7 +48,7 @@ impl FileSet {
             FileSet::Javascript => "sdk/javascript",
             FileSet::JavascriptClient => "sdk/client-javascript",
             FileSet::Python | FileSet::PythonPlacement => "sdk/python",
-            FileSet::C | FileSet::CShardFunction | FileSet::CWeigher => "sdk/c",
+            FileSet::C | FileSet::CShardFunction | FileSet::CPoolFunction | FileSet::CWeigher => "sdk/c",
             FileSet::Go => "sdk/go",
         }
     }
@@ -78,9 +80,11 @@ impl FileSet {
             FileSet::C => {
                 name.ends_with(".h")
                     && !FileSet::CShardFunction.includes(name)
+                    && !FileSet::CPoolFunction.includes(name)
                     && !FileSet::CWeigher.includes(name)
             }
             FileSet::CShardFunction => name == "shardloom_shard_function.h",
+            FileSet::CPoolFunction => name == "shardloom_pool_function.h",
             FileSet::CWeigher => name == "shardloom_weigher.h",
             FileSet::Go => !["conformance", "test"].contains(&name),
         }

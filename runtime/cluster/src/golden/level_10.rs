@@ -74,7 +74,8 @@ fn level_10_encoding_is_stable() {
     let decoded_state = SnapshotStore::decode(&SnapshotStore::encode(&state).unwrap()).unwrap();
     let control = decoded_state.control.unwrap();
     assert_eq!(control.weigher_config, weigher_config());
-    let lock = FunctionLock { index: restore + 13, candidate: CANDIDATE, until: 900 };
+    let lock =
+        FunctionLock { index: restore + 13, candidate: CANDIDATE, until: 900, pools: Default::default() };
     assert_eq!(control.function_lock("o"), Some(lock));
     let table = control.admin_operations;
     let endings: Vec<EndReason> = table.ended().map(|record| record.ending).collect();

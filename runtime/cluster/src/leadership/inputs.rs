@@ -7,9 +7,10 @@ use std::sync::Arc;
 use openraft::ServerState;
 use openraft::rt::WatchReceiver;
 use serde::{Deserialize, Serialize};
+use shardloom_control::{ControlState, MembershipState};
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::ids::{NodeId, Replica, ShardId, Term};
-use shardloom_sharding::plan::{Member, MemberStatus, Zone};
+use shardloom_sharding::plan::{Groups, Member, MemberStatus, Zone};
 use shardloom_sharding::protocol::leader::{Alarm, ClusterSettings, LeaderEvent, MoveStatus, MoveTotals};
 use shardloom_sharding::protocol::lease::LeaseBound;
 use shardloom_sharding::protocol::timing::Time;
@@ -17,7 +18,6 @@ use shardloom_sharding::protocol::timing::Time;
 use crate::leadership::earlier_leaders::EarlierLeaders;
 use crate::nodes::peers::Peers;
 use crate::raft::{HeartbeatLedger, LogId, Membership, Raft, RaftMetrics, SharedAppliedState};
-use shardloom_control::{ControlState, MembershipState};
 
 /// The member status that the leader broadcasts periodically. It is a hint for `status` and for routing, and
 /// is never authoritative.
@@ -85,6 +85,7 @@ pub struct LeaderDriver {
     /// The term in which this node is leader, set once it has applied the log that it had at its election.
     elected: Option<Term>,
     members: Vec<Member>,
+    groups: Groups,
     /// Members that cannot run the deployed workloads yet.
     compiling: BTreeSet<NodeId>,
     /// The weigher, and the index of its latest weights or 0 before the first.
@@ -105,6 +106,7 @@ impl LeaderDriver {
             leader: None,
             elected: None,
             members: Vec::new(),
+            groups: Groups::default(),
             compiling: BTreeSet::new(),
             weigher: None,
             settings: None,
@@ -158,6 +160,12 @@ impl LeaderDriver {
         let applied = applied.read();
         let Some(state) = &applied.control else { return Vec::new() };
         let mut events = Vec::new();
+        // First, so that the core never plans for a member whose labels it does not know.
+        let groups = state.groups();
+        if groups != self.groups {
+            self.groups.clone_from(&groups);
+            events.push(LeaderEvent::Groups(groups));
+        }
         let members = self.planner_members(state);
         if members != self.members {
             self.members.clone_from(&members);
@@ -219,9 +227,6 @@ impl LeaderDriver {
                     MembershipState::Draining => MemberStatus::Draining,
                     _ if state.is_unused_without_zone(member) => MemberStatus::Draining,
                     _ if state.exclusions.quarantine(member.node).is_some() => MemberStatus::Quarantined,
-                    _ if state.exclusions.missing_labels(&member.labels).next().is_some() => {
-                        MemberStatus::Ineligible
-                    }
                     _ if self.compiling.contains(&member.node) => MemberStatus::Ineligible,
                     _ => MemberStatus::Live,
                 },

@@ -8,10 +8,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
-use shardloom_control::ControlState;
-use shardloom_control::legacy;
 use shardloom_control::level::{FormatLevel, LASTING_RULES, STAGED_RESTORES};
+use shardloom_control::{ControlState, legacy};
 use shardloom_protocol::envelope::{DecodeError, EncodeError};
+use shardloom_protocol::layout::PoolLayout;
+use shardloom_sharding::pools::Pools;
 
 use crate::formats::encoded_bytes;
 
@@ -41,6 +42,7 @@ macro_rules! positional_fields {
             level: FormatLevel,
             mut rest: &[u8],
         ) -> Result<(), DecodeError> {
+            control.pools = Arc::new(Pools::new(control.founding.shard_count));
             $(if level >= FormatLevel($level) {
                 $((control.$field, rest) = postcard::take_from_bytes(rest)?;)+
             })+
@@ -96,6 +98,21 @@ fn encode_sections(control: &ControlState) -> Result<Sections, EncodeError> {
     if control.level() >= STAGED_RESTORES {
         sections.insert("staged-restores".to_owned(), postcard::to_vec(&control.restores.staging)?);
     }
+    if !control.pools.is_initial() {
+        sections.insert("pools".to_owned(), postcard::to_vec(&control.pools)?);
+    }
+    if !control.pools_left.is_empty() {
+        sections.insert("pools-left".to_owned(), postcard::to_vec(&control.pools_left)?);
+    }
+    let locks = control.function_locks.iter().filter(|(_, lock)| !lock.pools.is_default());
+    let locked_pools = BTreeMap::from_iter(locks.map(|(name, lock)| (name, &lock.pools)));
+    if !locked_pools.is_empty() {
+        sections.insert("locked-pools".to_owned(), postcard::to_vec(&locked_pools)?);
+    }
+    if control.last_reshard_step > 0 {
+        let reshards = (control.last_reshard_step, &control.erasures.relocated);
+        sections.insert("reshards".to_owned(), postcard::to_vec(&reshards)?);
+    }
     Ok(sections)
 }
 
@@ -110,6 +127,14 @@ fn decode_sections(control: &mut ControlState, sections: &Sections) -> Result<()
     Arc::make_mut(&mut control.restores).partial = section(sections, "partial-restores")?;
     Arc::make_mut(&mut control.restores).staging = section(sections, "staged-restores")?;
     control.rules_left = section(sections, "rules-left")?;
+    if sections.contains_key("pools") {
+        control.pools = section(sections, "pools")?;
+    }
+    control.pools_left = section(sections, "pools-left")?;
+    for (name, pools) in section::<BTreeMap<String, PoolLayout>>(sections, "locked-pools")? {
+        control.function_locks.entry(name).and_modify(|lock| lock.pools = pools);
+    }
+    (control.last_reshard_step, control.erasures.relocated) = section(sections, "reshards")?;
     control.access.set_limits(section(sections, "token-limits")?);
     Ok(())
 }

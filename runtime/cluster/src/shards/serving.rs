@@ -8,16 +8,17 @@
 #[cfg(feature = "failpoints")]
 mod failpoints;
 
-use super::flush_holds::{FlushHold, FlushHolds};
-use super::long_calls::LongCalls;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use shardloom_sharding::ids::{Epoch, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use shardloom_sharding::protocol::timing::Time;
+use shardloom_sharding::shard_table::ShardTable;
 use tokio::sync::{Notify, watch};
 
+use super::flush_holds::{FlushHold, FlushHolds};
+use super::long_calls::LongCalls;
 use crate::mutation::Mutation;
 use crate::shards::pause_detector::PauseDetector;
 
@@ -43,8 +44,7 @@ struct ServingRow {
 /// The shards that this node serves. Initially empty.
 #[derive(Debug, Default)]
 pub struct ServingTable {
-    /// One row per shard. Set once the shard count is known from the control log.
-    rows: OnceLock<Box<[ServingRow]>>,
+    rows: ShardTable<ServingRow>,
     lease_until: AtomicU64,
     /// Shortens the lease by time that the clock has missed.
     pause_detector: PauseDetector,
@@ -59,13 +59,8 @@ pub struct ServingTable {
 }
 
 impl ServingTable {
-    /// Allocates the rows. Only the first call has an effect.
-    pub(crate) fn init(&self, shard_count: u32) {
-        let _ = self.rows.set((0..shard_count).map(|_| ServingRow::default()).collect());
-    }
-
     fn row(&self, shard: ShardId) -> Option<&ServingRow> {
-        self.rows.get()?.get(shard.index())
+        self.rows.get(shard)
     }
 
     /// Acquires a permit for a call, which counts as in flight until the permit is dropped. A rejected call
@@ -257,7 +252,6 @@ mod tests {
 
     fn table() -> Arc<ServingTable> {
         let table = Arc::new(ServingTable::default());
-        table.init(2);
         table.set_lease(clock::now() + Duration::from_secs(60));
         table.start(ShardId(1), Epoch(7));
         table

@@ -11,9 +11,7 @@ use shardloom_store::Wal;
 use tokio::sync::mpsc;
 
 use super::ClusterOptions;
-use crate::ClusterError;
 use crate::boots::BootTracker;
-use crate::clock;
 use crate::control_log::builds::BuildFetcher;
 use crate::control_log::limits::Quota;
 use crate::control_log::writer::ControlWriter;
@@ -24,6 +22,7 @@ use crate::raft::{
     AckTracker, AppliedEvent, HeartbeatLedger, LogId, LogStore, Raft, RaftClientFactory, RaftServer,
     SharedAppliedState, SnapshotStore, StateMachine, Vote, WritePause,
 };
+use crate::{ClusterError, clock};
 
 /// Maximum number of applied batches queued for the shell. A slow shell slows down the state machine.
 const EVENTS_MAX: usize = 256;
@@ -176,7 +175,7 @@ pub(super) async fn wait_for_state(
                 peers.set_members(&addresses);
                 let applied = group.applied.read();
                 if let Some(state) = &applied.control {
-                    return Ok(state.founding.shard_count);
+                    return Ok(state.pools.shard_count());
                 }
             }
         }

@@ -1,4 +1,4 @@
-//! Replaces the shard function of a workload that has objects.
+//! Replaces the layout of a workload that has objects, if that moves none of them.
 //!
 //! ```text
 //! Lock --> (the owners run the new function on all stored keys) --> Commit
@@ -11,11 +11,12 @@
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::{Layout, PoolLayout};
 use shardloom_protocol::workload::StateScope;
 
 use crate::command::ControlCommand;
 use crate::legacy;
-use crate::level::FormatLevel;
+use crate::level::{FormatLevel, POOLS};
 use crate::operation::{ApplyContext, AuditSummary, Operation};
 use crate::outcome::{ControlOutcome, ControlRejection};
 use crate::state::ControlState;
@@ -32,12 +33,15 @@ pub enum ReplaceFunction {
         lock: u64,
         change: Box<ControlCommand>,
     },
+    /// Like `Lock`, for a layout with pools.
+    LockLayout { name: String, candidate: Box<Layout>, until: u64 },
 }
 
 impl Operation for ReplaceFunction {
     fn level(&self) -> FormatLevel {
         match self {
             ReplaceFunction::Lock { .. } => legacy::FUNCTION_LOCKS,
+            ReplaceFunction::LockLayout { .. } => POOLS,
             ReplaceFunction::Commit { change, .. } => change.level().max(legacy::FUNCTION_LOCKS),
         }
     }
@@ -48,17 +52,27 @@ impl Operation for ReplaceFunction {
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         match self {
-            ReplaceFunction::Lock { name, candidate, until } => state.lock_function(
-                name,
-                FunctionLock { index: context.index, candidate: *candidate, until: *until },
-            ),
+            ReplaceFunction::Lock { name, candidate, until } => {
+                let pools = PoolLayout::default();
+                state.lock_function(
+                    name,
+                    FunctionLock { index: context.index, candidate: *candidate, until: *until, pools },
+                )
+            }
+            ReplaceFunction::LockLayout { name, candidate, until } => {
+                let Layout { shard_function: candidate, pools } = Layout::clone(candidate);
+                state.lock_function(
+                    name,
+                    FunctionLock { index: context.index, candidate, until: *until, pools },
+                )
+            }
             ReplaceFunction::Commit { lock, change } => state.commit_function(context, *lock, change),
         }
     }
 
     fn workload(&self) -> Option<&str> {
         match self {
-            ReplaceFunction::Lock { name, .. } => Some(name),
+            ReplaceFunction::Lock { name, .. } | ReplaceFunction::LockLayout { name, .. } => Some(name),
             ReplaceFunction::Commit { change, .. } => change.operation().workload(),
         }
     }
@@ -74,6 +88,16 @@ impl Operation for ReplaceFunction {
     }
 }
 
+impl ReplaceFunction {
+    /// Returns the step that takes a lock, in the oldest form that can express it.
+    pub fn lock(name: String, layout: Layout, until: u64) -> ReplaceFunction {
+        match layout.pools.is_default() {
+            true => ReplaceFunction::Lock { name, candidate: layout.shard_function, until },
+            false => ReplaceFunction::LockLayout { name, candidate: Box::new(layout), until },
+        }
+    }
+}
+
 impl From<ReplaceFunction> for ControlCommand {
     fn from(step: ReplaceFunction) -> ControlCommand {
         ControlCommand::ReplaceFunction(Box::new(step))
@@ -83,7 +107,7 @@ impl From<ReplaceFunction> for ControlCommand {
 impl ControlState {
     /// Returns a workload's lock, if it holds.
     pub fn function_lock(&self, name: &str) -> Option<FunctionLock> {
-        self.function_locks.get(name).copied().filter(|lock| self.movable.get(name) == Some(&lock.index))
+        self.function_locks.get(name).filter(|lock| self.movable.get(name) == Some(&lock.index)).cloned()
     }
 
     fn lock_function(&mut self, name: &str, lock: FunctionLock) -> Result<ControlOutcome, ControlRejection> {
@@ -93,8 +117,8 @@ impl ControlState {
             Some(StateScope::Object) => {}
         }
         self.function_locks.retain(|other, lock| self.movable.get(other) == Some(&lock.index));
-        self.function_locks.insert(name.to_owned(), lock);
         self.movable.insert(name.to_owned(), lock.index);
+        self.function_locks.insert(name.to_owned(), lock);
         Ok(ControlOutcome::Done)
     }
 
@@ -121,9 +145,14 @@ impl ControlState {
             return Err(ControlRejection::KeysStay { name: name.clone() });
         };
         // The change sees the new function, so its own checks reject any other difference in placement.
-        let (workload, left_by) = (self.workloads.get(name).cloned(), self.left_by.get(name).copied());
-        self.workloads.entry(name.clone()).and_modify(|workload| workload.set_shard_function(lock.candidate));
-        self.left_by.entry(name.clone()).and_modify(|function| *function = lock.candidate);
+        let workload = self.workloads.get(name).cloned();
+        let left_layout =
+            self.placement(name).filter(|_| workload.is_none()).map(|left| left.layout.to_layout());
+        let layout = lock.layout().to_layout();
+        match self.workloads.get_mut(name) {
+            Some(workload) => workload.set_layout(&layout),
+            None => self.leave_layout(name, layout),
+        }
         let outcome = change.operation().apply(self, context);
         if outcome.is_ok() {
             self.function_locks.remove(name);
@@ -131,7 +160,9 @@ impl ControlState {
             self.supersede_backups(context.index);
         } else {
             self.workloads.extend(workload.map(|workload| (name.clone(), workload)));
-            self.left_by.extend(left_by.map(|function| (name.clone(), function)));
+            if let Some(layout) = left_layout {
+                self.leave_layout(name, layout);
+            }
         }
         outcome
     }

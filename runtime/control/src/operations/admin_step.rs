@@ -20,7 +20,7 @@ use super::restore::workload_from_saved;
 use super::{DeleteState, RetainForBackup};
 use crate::admin_operations::{
     AdminOperation, AdminOperations, Conversion, EndReason, INVOCATION_BYTES_MAX, Invocation, OperationError,
-    OperationKind,
+    OperationKind, ReshardPhase,
 };
 use crate::events::Event;
 use crate::legacy;
@@ -368,6 +368,10 @@ impl ControlState {
         match (operation.restore(), operation.kind) {
             (Some(restore), _) => self.abort_restore(index, restore),
             (None, OperationKind::ToObjects(conversion)) => self.redeploy_original(index, id, *conversion),
+            (None, OperationKind::Reshard(reshard)) if reshard.phase == ReshardPhase::Switched => {
+                Err(invalid(format!("operation {id} has already switched to the new layout")))
+            }
+            (None, OperationKind::Reshard(_)) => self.end_reshard(index, id),
             (None, _) => self.end_backup(index, id, EndReason::Aborted),
         }
     }

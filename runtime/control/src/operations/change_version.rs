@@ -63,7 +63,8 @@ impl Operation for ChangeVersion {
             VersionChange::Canary { spec, share } => {
                 let own_seed = (name.clone(), workload.newest + 1);
                 let (seed_name, number) = context.canary_seed.as_ref().unwrap_or(&own_seed);
-                let shards = canary::choose(state.shards.committed(), *share, seed_name, *number);
+                let shards = spec.pools.shards(&state.pools);
+                let shards = canary::choose(state.shards.committed(), &shards, *share, seed_name, *number);
                 workload.start_canary(name, index, (**spec).clone(), *share, shards)
             }
             VersionChange::Promote => workload.promote(name, index),

@@ -16,6 +16,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::placement::KeyPlacement;
 use shardloom_protocol::saved::{SavedCanary, SavedVersion, SavedWorkload, SavedWorkloadState};
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::ShardId;
@@ -145,8 +146,11 @@ impl ControlState {
         saved_name: &SavedWorkloadState,
         other_names: &BTreeMap<String, SavedWorkloadState>,
     ) -> Result<(), ControlRejection> {
+        let layout = saved_name.layout();
+        let placement = KeyPlacement { layout, key_from: None, state_scope: StateScope::Object };
+        placement.check_pools(name, &self.pools).map_err(|reason| ControlRejection::Version { reason })?;
         if let SavedWorkloadState::Deployed(workload) = saved_name {
-            if !is_consistent(name, workload, self.founding.shard_count) {
+            if !is_consistent(name, workload, self.pools.shard_count()) {
                 return Err(RestoreError::Malformed { name: name.to_owned() }.into());
             }
             if !workload.require_labels.is_empty() {
@@ -156,7 +160,7 @@ impl ControlState {
                         exclusions.set_required_labels(other, other_workload.require_labels.clone());
                     }
                 }
-                exclusions.check_required_labels(name, &workload.require_labels, &self.members)?;
+                self.check_required_labels(&exclusions, name, layout.pools, &workload.require_labels)?;
             }
         }
         Ok(())
@@ -185,6 +189,7 @@ impl ControlState {
             }
             let newest = self.retired.get(&name).copied().unwrap_or(0);
             let (scope, mut rules) = (saved_name.remaining_scope(), saved_name.remaining_rules());
+            let layout = saved_name.layout().to_layout();
             match saved_name {
                 SavedWorkloadState::Deployed(saved_name) => {
                     let labels = saved_name.require_labels.clone();
@@ -202,7 +207,7 @@ impl ControlState {
                     if scope == StateScope::Object {
                         self.objects_left.insert(name.clone());
                     }
-                    self.left_by.insert(name.clone(), remains.shard_function);
+                    self.leave_layout(&name, layout);
                     if let Some(key_from) = remains.key_from {
                         self.keys_left_by.insert(name.clone(), key_from);
                     }

@@ -94,13 +94,12 @@ impl ControlState {
     ) -> SavedWorkloadState {
         let Some(workload) = self.workloads.get(name) else { return saved_name };
         let stays_deployed = match saved_name.remains() {
-            Some(UndeployedWorkload { shard_function, key_from, .. }) => {
-                let (shard_function, key_from) = (*shard_function, key_from.as_ref());
-                let placement =
-                    KeyPlacement { shard_function, key_from, state_scope: saved_name.remaining_scope() };
+            Some(UndeployedWorkload { key_from, .. }) => {
+                let (layout, key_from) = (saved_name.layout(), key_from.as_ref());
+                let placement = KeyPlacement { layout, key_from, state_scope: saved_name.remaining_scope() };
                 placement.is_compatible_with(workload.current.spec.placement())
             }
-            None => saved_name == SavedWorkloadState::Rows,
+            None => saved_name == SavedWorkloadState::Rows && workload.current.spec.pools.is_default(),
         };
         if !stays_deployed {
             return saved_name;

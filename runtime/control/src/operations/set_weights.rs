@@ -29,11 +29,13 @@ impl Operation for SetWeights {
         context: &mut ApplyContext,
     ) -> Result<ControlOutcome, ControlRejection> {
         let component = self.component;
-        let expected = state.founding.shard_count as usize;
+        let expected = state.weights.len();
+        // The map may have grown while the weigher ran.
+        let initial = state.founding.shard_count as usize;
         let weigher = state.weigher_mut(component)?;
         // The weigher's run has already checked this. Check again regardless of the writer, because the
         // planner relies on the log.
-        let problem = if self.weights.len() != expected {
+        let problem = if !(initial..=expected).contains(&self.weights.len()) {
             Some(format!("{} weights for {expected} shards", self.weights.len()))
         } else {
             let huge = self.weights.iter().find(|weight| **weight > WEIGHT_MAX);
@@ -46,6 +48,7 @@ impl Operation for SetWeights {
         weigher.weights_since = context.index;
         weigher.alarm = None;
         state.weights = self.weights.clone();
+        state.weights.resize(expected, 1);
         state.record_event(context.index, Event::WeightsSet { component });
         Ok(ControlOutcome::Done)
     }

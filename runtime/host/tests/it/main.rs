@@ -9,6 +9,7 @@ mod bank;
 mod by_busy_time;
 mod by_geohash;
 mod by_range;
+mod by_region;
 mod by_state_size;
 mod by_tenant;
 mod by_workload;

@@ -1,6 +1,6 @@
 //! A call of a shard function pays neither for starting its instance nor for earlier calls.
 
-use shardloom_host::{ShardFunction, ShardFunctionError};
+use shardloom_host::{FunctionError, ShardFunction};
 
 use crate::fixture::Fixture;
 
@@ -38,7 +38,7 @@ async fn start_has_its_own_fuel() {
     let fixture = Fixture::new();
     assert_eq!(load(&fixture, "(call $work)", "").await.unwrap().shard_of("abc", 16), Ok(3));
     let greedy = load(&fixture, "", "(call $work)").await.unwrap();
-    assert_eq!(greedy.shard_of("abc", 16), Err(ShardFunctionError::Fuel(5_000_000)));
+    assert_eq!(greedy.shard_of("abc", 16), Err(FunctionError::Fuel("shard function", 5_000_000)));
     let error = load(&fixture, "(loop (br 0))", "").await.unwrap_err();
     assert!(error.contains("ran out of fuel"), "{error}");
 }

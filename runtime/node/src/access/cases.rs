@@ -153,7 +153,7 @@ fn evaluate(principal: &str, wants: &str) -> String {
             OperationTarget::Workload("seats".into()),
         )),
         "to revoke a token whose time is over" => check_action(ClusterAction::ExpireToken),
-        "to expire a backup" => check_action(ClusterAction::ExpireBackup),
+        "to expire a backup" => check_action(ClusterAction::ExpireOperation),
         "to note weights" => check_action(ClusterAction::RecordWeights),
         "to make a token that was asked for on its disk" => check_action(ClusterAction::CreateRescueToken),
         "to hear what has become of its message to seats" => part(Trigger::MessageStatus, "release of seats"),

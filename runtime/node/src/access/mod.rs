@@ -77,8 +77,8 @@ pub enum ClusterAction {
     PinKeys,
     /// The leader revokes an expired token. The token's creator chose the expiry time.
     ExpireToken,
-    /// The leader ends a backup whose client has stopped renewing it.
-    ExpireBackup,
+    /// The leader ends a backup or a reshard that is no longer renewed.
+    ExpireOperation,
     /// A node creates the token that was requested on its disk while it was stopped. Anyone who can write to
     /// that disk already has full control.
     CreateRescueToken,
@@ -171,7 +171,7 @@ impl Protected for ClusterAction {
             ClusterAction::RecordWeights
             | ClusterAction::PinKeys
             | ClusterAction::ExpireToken
-            | ClusterAction::ExpireBackup
+            | ClusterAction::ExpireOperation
             | ClusterAction::CreateRescueToken => AccessPolicy::Nodes,
         }
     }

@@ -6,6 +6,7 @@ use std::fmt;
 use shardloom_control::{AccessToken, Labels, TokenLimits};
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::workload::WorkloadSpec;
+use shardloom_sharding::pools::DEFAULT_POOL;
 
 use super::{AccessError, ClusterAction, Permitted, Principal};
 
@@ -126,5 +127,12 @@ fn out_of_scope_flags(limits: &TokenLimits, spec: &WorkloadSpec, labels: &Labels
     let grants = out_of_scope_grants.map(|grant| format!("--grant {grant}"));
     let hosts = spec.hosts.iter().map(|host| format!("--host {host}"));
     let labels = labels.iter().map(|(key, value)| format!("--require-label {key}={value}"));
-    grants.chain(hosts).chain(labels).collect()
+    let pools = spec.pools.named_pools().into_iter().filter(|pool| *pool != DEFAULT_POOL);
+    let function = spec.pools.function.map(|function| format!("--pool-function {function}"));
+    grants
+        .chain(hosts)
+        .chain(labels)
+        .chain(pools.map(|pool| format!("--pool {pool}")))
+        .chain(function)
+        .collect()
 }

@@ -43,9 +43,17 @@ impl StateHandle {
     ) -> Result<(), ShardWriteError> {
         let change = || {
             let (view, old) = (cluster.view(), self.coverage()?);
-            let is_usable = self.is_current(self.epoch, name, &view) && !view.restores.holds(name);
+            let is_usable = self.is_current(self.epoch, name, &view)
+                && !view.restores.holds(name)
+                && self.may_write(&view);
             let Some(workload) = view.workloads.get(name).filter(|_| is_usable) else { return Ok(None) };
-            let retention_ms = workload.spec.history_seconds.map(|seconds| u64::from(seconds) * 1_000);
+            // The row would make the workload's state extend beyond its pools.
+            let is_used = view.pools.of_shard(self.shard).is_some_and(|(name, pool)| {
+                let layout = &workload.spec.pools;
+                layout.may_use(name) && pool.index_of(self.shard) < Some(layout.shard_count(name, pool))
+            });
+            let retention_ms =
+                workload.spec.history_seconds.filter(|_| is_used).map(|seconds| u64::from(seconds) * 1_000);
             Ok::<_, StateError>(match (old, retention_ms) {
                 _ if old.map(|old| old.retention_ms) == retention_ms => None,
                 (_, None) => Some(None),
@@ -85,7 +93,7 @@ impl StateHandle {
     pub async fn write_history(&self, rows: HistoryBatch) -> Result<(), ShardWriteError> {
         if !rows.writes.is_empty() {
             let bytes = self.view.history_bytes().await?;
-            self.state.write(&batch(&self.namespace, to_changes(rows.writes))).await?;
+            self.write_if(&batch(&self.namespace, to_changes(rows.writes)), |_| true).await?;
             bytes.fetch_add(rows.growth.cast_unsigned(), Ordering::Relaxed);
         }
         Ok(())

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use shardloom_control::admin_operations::OperationError;
-use shardloom_protocol::digest::Digest;
+use shardloom_host::LoadedLayout;
+use shardloom_protocol::layout::LayoutRef;
 use shardloom_sharding::ids::ShardId;
-use shardloom_sharding::key;
 
 use crate::guests::GuestRuntime;
 use crate::problem::{Code, Problem};
@@ -57,37 +57,37 @@ pub fn not_deployed(view: &View, name: &str) -> Problem {
 /// The reason that a key could not be mapped to a shard, as a human-readable message.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum ShardLookupError {
-    /// The shard function could not be loaded on this node.
+    /// A function could not be loaded on this node.
     #[error("{0}")]
     NotLoaded(String),
-    /// The shard function did not return a shard.
+    /// A function failed, or the key's pool does not exist.
     #[error("{0}")]
     FunctionFailed(String),
 }
 
-/// Returns the shard of a key, using the workload's shard function if it has one.
+/// Returns the shard of a key under the workload's layout.
 pub async fn shard_of(
     guests: &GuestRuntime,
     view: &View,
     workload: &Workload,
     key: &str,
 ) -> Result<ShardId, ShardLookupError> {
-    shard_by_function(guests, view, workload.spec.shard_function.as_ref(), key).await
+    shard_by_layout(guests, view, workload.spec.layout(), key).await
 }
 
-/// Returns the shard of a key under `function`, or under the built-in function if it is `None`.
-pub async fn shard_by_function(
+pub async fn shard_by_layout(
     guests: &GuestRuntime,
     view: &View,
-    function: Option<&Digest>,
+    layout: LayoutRef<'_>,
     key: &str,
 ) -> Result<ShardId, ShardLookupError> {
-    let Some(component) = function else {
-        return Ok(key::shard_of_str(key, view.shard_count()));
-    };
-    // Boxed to keep the future of every call small. Only the first call loads the function.
-    let function = Box::pin(guests.shard_function(component)).await;
-    let function = function.map_err(|error| ShardLookupError::NotLoaded(error.to_string()))?;
-    let shard = function.shard_of(key, view.shard_count());
-    shard.map(ShardId).map_err(|error| ShardLookupError::FunctionFailed(error.to_string()))
+    if layout.components().next().is_none() {
+        return LoadedLayout::default()
+            .shard_of(layout.pools, &view.pools, key)
+            .map_err(ShardLookupError::FunctionFailed);
+    }
+    // Boxed to keep the future of every call small. Only the first call loads the functions.
+    let loaded = Box::pin(guests.load_layout(layout)).await;
+    let loaded = loaded.map_err(|error| ShardLookupError::NotLoaded(error.to_string()))?;
+    loaded.shard_of(layout.pools, &view.pools, key).map_err(ShardLookupError::FunctionFailed)
 }

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 use parking_lot::{Mutex, MutexGuard};
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
+use shardloom_sharding::shard_table::ShardTable;
 use shardloom_sharding::tasks::{ShardTasks, SubmitOutcome, TaskName};
 use shardloom_threads::expects_disk_waits;
 use tokio::sync::oneshot;
@@ -19,13 +20,12 @@ use super::records::load_meter::SampleWindow;
 use super::records::loads::LoadCounter;
 use super::request::RequestIds;
 use super::state_handles::{StateHandle, StateHandles};
-use super::task::flush;
 use super::task::inline::CallerGate;
 use super::task::instances::EVICTION_DIVISOR;
 use super::task::query_lock::ObjectLocks;
 use super::task::queue::{CallReceiver, CallSender, call_queue};
 use super::task::residents::{Activation, PendingObject};
-use super::task::{QueuedCall, ShardTask, TaskContext};
+use super::task::{QueuedCall, ShardTask, TaskContext, flush};
 use crate::guests::GuestRuntime;
 use crate::view::{View, Workload};
 
@@ -51,7 +51,7 @@ impl ShardSlot {
 
 /// The slots of all shards.
 pub struct ShardSlots {
-    slots: Vec<Arc<ShardSlot>>,
+    slots: ShardTable<Arc<ShardSlot>>,
     pub(super) context: Arc<TaskContext>,
     pub overload: Overload,
     ids: Arc<RequestIds>,
@@ -85,7 +85,7 @@ impl ShardSlots {
         tracker: TaskTracker,
     ) -> ShardSlots {
         ShardSlots {
-            slots: (0..context.shard_count).map(|_| Arc::default()).collect(),
+            slots: ShardTable::default(),
             context,
             ids,
             tracker,
@@ -98,9 +98,14 @@ impl ShardSlots {
         }
     }
 
-    /// Returns a shard's slot, or `None` if the cluster has no such shard.
+    /// Returns a shard's slot, or `None` if no cluster can have that shard.
     pub fn slot(&self, shard: ShardId) -> Option<&Arc<ShardSlot>> {
-        self.slots.get(shard.index())
+        self.slots.get(shard)
+    }
+
+    /// Returns whether a workload has an unfinished call on a shard, other than a query.
+    pub fn has_calls(&self, shard: ShardId, workload: &str) -> bool {
+        self.slot(shard).is_some_and(|slot| slot.tasks().has_calls(workload))
     }
 
     pub fn node(&self) -> NodeId {
@@ -283,7 +288,7 @@ impl ShardSlots {
     /// Stops at least one idle task, or returns false. `count` gets their number, and says how many.
     pub(super) fn stop_oldest_tasks(&self, count: impl FnOnce(usize) -> usize) -> bool {
         let mut idle: Vec<u64> = Vec::new();
-        for slot in &self.slots {
+        for (_, slot) in self.slots.iter() {
             idle.extend(slot.tasks().idle());
         }
         if idle.is_empty() {
@@ -295,7 +300,7 @@ impl ShardSlots {
     }
 
     pub(super) fn stop_tasks_until(&self, newest_evicted: u64) {
-        for slot in &self.slots {
+        for (_, slot) in self.slots.iter() {
             let dropped_tasks = slot.tasks().evict(newest_evicted);
             self.tasks.fetch_sub(dropped_tasks, Ordering::Relaxed);
             self.context.metrics.instances_evicted.inc_by(dropped_tasks as u64);
@@ -305,7 +310,7 @@ impl ShardSlots {
     /// Samples all loads, `elapsed` after the previous sample.
     pub fn sample_loads(&self, view: &View, elapsed: Duration) {
         let window = SampleWindow::new(elapsed);
-        for (shard, slot) in view.map.shards().zip(&self.slots) {
+        for (shard, slot) in self.slots.iter() {
             if view.map.owner(shard) == Some(view.this_node) {
                 slot.load.sample(window, |name| view.workloads.contains_key(name));
             } else {

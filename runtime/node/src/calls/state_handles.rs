@@ -2,18 +2,19 @@
 //! by all tasks.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use shardloom_control::workload_of_namespace;
 use shardloom_host::{InstanceContext, StateError, StateView};
 use shardloom_objects::expiry::{self, EXPIRY};
 use shardloom_objects::object::ObjectState;
-use shardloom_objects::outbox::MessageNamer;
+use shardloom_objects::outbox::{self, MessageNamer, PARKED};
 use shardloom_objects::parts::{Parts, manifest_range, orphans};
 use shardloom_objects::unexpired::UnexpiredView;
 use shardloom_objects::{erasure, staged_restore};
+use shardloom_protocol::batch::WriteBatch;
 use shardloom_protocol::workload::StateScope;
 use shardloom_sharding::ids::{Epoch, ShardId};
 use tokio::sync::MutexGuard;
@@ -21,7 +22,7 @@ use tokio::sync::MutexGuard;
 use super::shard_history::ShardHistory;
 use super::shared_rows::SharedRows;
 use crate::cluster::ClusterClient;
-use crate::cluster::state::ShardState;
+use crate::cluster::state::{ShardState, ShardWriteError};
 use crate::cluster::workload_state::WorkloadState;
 use crate::guests;
 use crate::view::{View, Workload, WorkloadRevision};
@@ -31,6 +32,7 @@ pub struct StateHandle {
     pub shard: ShardId,
     pub epoch: Epoch,
     pub state: Arc<ShardState>,
+    cluster: Weak<ClusterClient>,
     /// The namespace of the workload's rows in the shard's state.
     pub namespace: Arc<str>,
     /// The workload's rows, as a guest sees them.
@@ -38,8 +40,10 @@ pub struct StateHandle {
     pub history: ShardHistory,
     /// Quota bytes reserved by calls in flight.
     reserved: Arc<AtomicU64>,
-    /// When the workload's state was last deleted.
-    erased: u64,
+    /// The number of that namespace.
+    generation: u64,
+    /// Whether any message may be [parked](PARKED), once that is known.
+    has_parked: Mutex<Option<bool>>,
     /// Set when a restore writes rows directly, which outdates everything that is cached here.
     stale: AtomicBool,
     /// Whether the workload's size was counted.
@@ -91,7 +95,45 @@ impl RowMetadata {
 impl StateHandle {
     /// Returns whether the handle is still valid for `epoch`, according to `view`.
     pub fn is_current(&self, epoch: Epoch, workload: &str, view: &View) -> bool {
-        self.epoch == epoch && self.erased == view.erasures.last(workload) && !self.is_stale()
+        self.epoch == epoch && self.generation == view.erasures.generation(workload) && !self.is_stale()
+    }
+
+    /// Returns whether a reshard permits writes to this namespace. Every write checks this at the moment when
+    /// it becomes visible, so nothing changes the state that a reshard copies.
+    pub fn may_write(&self, view: &View) -> bool {
+        view.last_reshard_step == 0 || {
+            let name = workload_of_namespace(&self.namespace);
+            !view.is_sealed(name) && !view.is_relocated_since(name, self.generation)
+        }
+    }
+
+    /// Logs a batch that belongs to no call, if `condition` holds as well.
+    pub async fn write_if(
+        &self,
+        batch: &WriteBatch,
+        condition: impl Fn(&View) -> bool + Send + Sync,
+    ) -> Result<(), ShardWriteError> {
+        let is_allowed = |_| {
+            self.cluster
+                .upgrade()
+                .map(|cluster| cluster.view())
+                .is_some_and(|view| self.may_write(&view) && condition(&view))
+        };
+        self.state.write_when(batch, &is_allowed).await.map(drop)
+    }
+
+    /// Returns whether messages to a workload are parked. The caller must hold the shared rows lock.
+    pub fn has_parked(&self, receiver: &str) -> Result<bool, StateError> {
+        let mut has_any = self.has_parked.lock();
+        if has_any.is_none() {
+            *has_any = Some(outbox::find_undelivered(&*self.view, 0, |_, shard| shard == PARKED)?.is_some());
+        }
+        Ok(*has_any == Some(true) && outbox::has_parked(&*self.view, receiver)?)
+    }
+
+    /// Records that a message is about to be parked.
+    pub fn record_parked(&self) {
+        *self.has_parked.lock() = Some(true);
     }
 
     /// Makes the next call open the state again. Only for workloads that are not serving calls.
@@ -279,18 +321,18 @@ impl StateHandles {
     /// this epoch.
     pub fn open(
         &self,
-        cluster: &ClusterClient,
+        cluster: &Arc<ClusterClient>,
         shard: ShardId,
         epoch: Epoch,
         workload: &str,
         view: &View,
     ) -> Option<Arc<StateHandle>> {
-        let last_erasure = view.erasures.last(workload);
+        let generation = view.erasures.generation(workload);
         let mut handles = self.0.lock();
         let cached_handle = handles.get(workload).filter(|cached_handle| !cached_handle.is_stale());
         // Another task may have seen a newer epoch or deletion, which this task is about to see too.
         if let Some(newer) = cached_handle
-            .filter(|cached_handle| (cached_handle.epoch, cached_handle.erased) >= (epoch, last_erasure))
+            .filter(|cached_handle| (cached_handle.epoch, cached_handle.generation) >= (epoch, generation))
         {
             return Some(Arc::clone(newer));
         }
@@ -305,7 +347,9 @@ impl StateHandles {
             view: Arc::new(WorkloadState::new(Arc::clone(&state), Arc::clone(&namespace))),
             state,
             namespace,
-            erased: last_erasure,
+            cluster: Arc::downgrade(cluster),
+            generation,
+            has_parked: Mutex::default(),
             history: ShardHistory::default(),
             reserved: Arc::default(),
             stale: AtomicBool::new(false),

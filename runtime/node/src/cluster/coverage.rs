@@ -12,7 +12,6 @@ use shardloom_sharding::ids::{NodeId, ShardId};
 use tokio::time::{Instant, sleep_until};
 
 use super::ClusterClient;
-use crate::view::View;
 
 /// The time for which a read waits for missing shards. It exceeds a usual handover, and is short enough for
 /// an operator who inspects a cluster with unavailable shards.
@@ -47,8 +46,12 @@ pub struct ShardCoverage {
 }
 
 impl ShardCoverage {
-    pub fn new(view: &View) -> ShardCoverage {
-        ShardCoverage { missing: view.map.shards().collect(), deadline: None, retry_delay: FIRST_RETRY_DELAY }
+    pub fn new(shards: Vec<ShardId>) -> ShardCoverage {
+        ShardCoverage {
+            missing: shards.into_iter().collect(),
+            deadline: None,
+            retry_delay: FIRST_RETRY_DELAY,
+        }
     }
 
     /// Records an answer for `shards`, and returns whether any of them was missing.

@@ -232,7 +232,7 @@ pub struct Placement {
     pub zone: String,
     /// The node's capacity relative to the others.
     pub capacity: u32,
-    /// Free-form labels, shown in the node list.
+    /// Free-form labels, which pools and workloads can require.
     pub labels: BTreeMap<String, String>,
 }
 

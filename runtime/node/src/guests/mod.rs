@@ -19,10 +19,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use shardloom_host as host;
 use shardloom_host::{
-    Clock, DeclaredSettings, HandlerInstance, Host, InstanceContext, InstanceInfo, LoadError,
-    PreparedHandler, Recipients, ShardFunction, SharedLog, SpanSink, Weigher,
+    Clock, DeclaredSettings, HandlerInstance, Host, InstanceContext, InstanceInfo, LoadError, LoadedLayout,
+    PoolFunction, PreparedHandler, Recipients, ShardFunction, SharedLog, SpanSink, Weigher,
 };
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::LayoutRef;
 use shardloom_protocol::migrations::MigrationScript;
 use shardloom_protocol::peer::{ComponentRole, ComponentTrial, rpc};
 use shardloom_protocol::workload::{StateScope, WorkloadLimits, WorkloadSpec};
@@ -90,6 +91,7 @@ pub struct GuestRuntime {
     cluster: Arc<ClusterClient>,
     handlers: ComponentCache<PreparedHandler>,
     shard_functions: ComponentCache<ShardFunction>,
+    pool_functions: ComponentCache<PoolFunction>,
     /// The methods of each component, or `None` if it is not a class.
     classes: ComponentCache<Option<Arc<[String]>>>,
     migrations: ComponentCache<Option<Arc<[MigrationScript]>>>,
@@ -112,6 +114,7 @@ impl GuestRuntime {
             cluster,
             handlers: ComponentCache(Mutex::default()),
             shard_functions: ComponentCache(Mutex::default()),
+            pool_functions: ComponentCache(Mutex::default()),
             classes: ComponentCache(Mutex::default()),
             migrations: ComponentCache(Mutex::default()),
             lines: Arc::default(),
@@ -161,6 +164,30 @@ impl GuestRuntime {
             Some(ready) => Ok(ready),
             None => Box::pin(self.load_shard_function(component, AfterFailure::FailFast)).await,
         }
+    }
+
+    /// Like [`GuestRuntime::handler`], for the functions of a layout.
+    pub async fn load_layout(&self, layout: LayoutRef<'_>) -> Result<LoadedLayout, GuestError> {
+        let mut loaded = LoadedLayout::default();
+        if let Some(component) = &layout.shard_function {
+            loaded.shard_function = Some(self.shard_function(component).await?);
+        }
+        if let Some(component) = &layout.pools.function {
+            loaded.pool_function = Some(match self.pool_functions.get(component) {
+                Some(ready) => ready,
+                None => Box::pin(self.load_pool_function(component, AfterFailure::FailFast)).await?,
+            });
+        }
+        Ok(loaded)
+    }
+
+    async fn load_pool_function(
+        &self,
+        component: &Digest,
+        after_failure: AfterFailure,
+    ) -> Result<PoolFunction, GuestError> {
+        let (cache, link) = (Some(&self.pool_functions), || self.host.pool_function(component));
+        self.load(component, ComponentRole::PoolFunction, after_failure, cache, link).await
     }
 
     /// Loads a weigher. It is not cached, since it runs rarely and on one node only.
@@ -248,6 +275,9 @@ impl GuestRuntime {
                 let _ = function.shard_of("", 1);
                 Ok(())
             }
+            ComponentRole::PoolFunction => {
+                self.load_pool_function(component, AfterFailure::Retry).await.map(drop)
+            }
             ComponentRole::Weigher => self.weigher(component).await.map(drop),
         }
     }
@@ -264,6 +294,13 @@ impl GuestRuntime {
                 function.shard_of("", 1).map(drop).map_err(|error| GuestError::Rejected {
                     component: *component,
                     reason: format!("a shard function must accept the empty key with 1 shard, but {error}"),
+                })
+            }
+            ComponentRole::PoolFunction => {
+                let function = self.load_pool_function(component, AfterFailure::Retry).await?;
+                function.pool_of("").map(drop).map_err(|error| GuestError::Rejected {
+                    component: *component,
+                    reason: format!("a pool function must accept the empty key, but {error}"),
                 })
             }
             ComponentRole::Handler => {
@@ -362,6 +399,7 @@ impl GuestRuntime {
     pub fn retain(&self, keep: impl Fn(&Digest) -> bool) {
         self.handlers.retain(&keep);
         self.shard_functions.retain(&keep);
+        self.pool_functions.retain(&keep);
         self.classes.retain(&keep);
         self.migrations.retain(&keep);
     }

@@ -11,8 +11,8 @@ use shardloom_api as api;
 
 use super::admin_api::{
     access, applications, audit, backup, certificates, components, events, fences, health, history, load,
-    logs, migrations, nodes, object_location, operations, plans, repair, restore, secrets, settings, sql,
-    status, timers, traffic, weigher, why, workflows, workloads,
+    logs, migrations, nodes, object_location, operations, plans, pools, repair, restore, secrets, settings,
+    sql, status, timers, traffic, weigher, why, workflows, workloads,
 };
 use super::auth::PublicPaths;
 use super::calls::live::queries;
@@ -135,6 +135,10 @@ fn add_workload_routes(table: RouteTable) -> RouteTable {
         .json(&api::timers::RESUME, timers::resume)
         .json(&api::fences::FENCE, fences::fence)
         .json(&api::fences::UNFENCE, fences::unfence)
+        .json(&api::pools::RESHARD, pools::reshard)
+        .json(&api::pools::LIST, pools::list)
+        .json(&api::pools::CREATE, pools::create)
+        .json(&api::pools::SET, pools::set)
         .json(&api::workloads::PROMOTE, workloads::promote)
         .json(&api::workloads::ROLL_BACK, workloads::roll_back)
         .json(&api::applications::LIST, applications::list)

@@ -22,7 +22,7 @@ use crate::ingress::calls::object_calls;
 use crate::objects::{erasure_notices, history, live, messages, timers};
 use crate::operate::components::{preload, readiness, unused};
 use crate::operate::state::deletion;
-use crate::operate::{backup, expired_tokens, operations, secrets, shard_sizes, weigh};
+use crate::operate::{backup, expired_tokens, operations, reshard, secrets, shard_sizes, weigh};
 use crate::server::NodeServer;
 use crate::view::View;
 
@@ -49,6 +49,7 @@ pub async fn run(server: Arc<NodeServer>) {
             secrets::sync_keys(&server),
             expired_tokens::revoke(&server),
             operations::expire_backups(&server),
+            reshard::end_abandoned(&server),
             server.router.relays.probe_links(&server.cluster),
             server.router.relays.poll_clocks(&server.cluster),
             admission::report_usage(&server.admission, &server.cluster),

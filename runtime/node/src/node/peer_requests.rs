@@ -25,7 +25,7 @@ use crate::operate::components::missing;
 use crate::operate::deploy::{comparison, sample_keys};
 use crate::operate::state::{deletion, usage};
 use crate::operate::status::{serving, state_limit};
-use crate::operate::{fence, weigh};
+use crate::operate::{fence, reshard, weigh};
 use crate::server::NodeServer;
 
 /// Maximum time that a peer may ask this node to wait for the control log.
@@ -168,6 +168,7 @@ impl NodeServer {
             PeerRequest::RestoreRows(rows) => {
                 PeerReply::RestoredRows(Box::pin(restore::write_rows_local(self, rows)).await)
             }
+            PeerRequest::Reshard(request) => PeerReply::Resharded(reshard::serve(self, *request).await),
             PeerRequest::ReadDatabase(request) => {
                 PeerReply::ReadDatabase(Box::pin(database_export::read_local(self, request)).await)
             }

@@ -78,13 +78,25 @@ pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Re
 pub async fn page(server: &NodeServer, params: &ObjectsRequest) -> (Vec<String>, BTreeSet<ShardId>) {
     let view = server.cluster.view();
     let local = || local_objects(server, params);
-    let pages = paging::fetch_pages(server, &view, "objects", || rpc::Objects(params.clone()), local).await;
+    let pages = paging::fetch_pages(
+        server,
+        &view,
+        &params.workload,
+        "objects",
+        || rpc::Objects(params.clone()),
+        local,
+    )
+    .await;
     let (mut objects, mut covered_shards) = (BTreeSet::new(), BTreeSet::new());
     for (_, page) in pages {
         objects.extend(page.rows);
         covered_shards.extend(page.shards);
     }
-    let unknown = view.map.shards().filter(|shard| !covered_shards.contains(shard)).collect();
+    let unknown = view
+        .shards_of(&params.workload)
+        .into_iter()
+        .filter(|shard| !covered_shards.contains(shard))
+        .collect();
     (objects.into_iter().take(params.limit).collect(), unknown)
 }
 

@@ -73,9 +73,9 @@ where
     F: Future<Output = Result<NodePage<T>, String>>,
 {
     lookup_workload(view, &params.workload)?;
-    let pages = fetch_pages(server, view, subject, || to_rpc(params.clone()), local).await;
+    let pages = fetch_pages(server, view, &params.workload, subject, || to_rpc(params.clone()), local).await;
     check_not_restoring(&server.cluster.view(), &params.workload)?;
-    Ok(merge(view, pages, params.limit))
+    Ok(merge(view, &params.workload, pages, params.limit))
 }
 
 /// Requests a page from every live node, and omits the nodes that fail. Waits for moving shards, so pages may
@@ -83,6 +83,7 @@ where
 pub async fn fetch_pages<T, R, F>(
     server: &NodeServer,
     view: &View,
+    workload: &str,
     subject: &str,
     request: impl Fn() -> R,
     local: impl Fn() -> F,
@@ -99,7 +100,7 @@ where
         }
         server.rpc_with_relay(node, TrafficClass::Control, request(), Instant::now() + PEER_TIMEOUT).await
     };
-    let mut coverage = ShardCoverage::new(view);
+    let mut coverage = ShardCoverage::new(view.shards_of(workload));
     let mut pages = Vec::new();
     loop {
         for (node, reply) in query_live_nodes(&server.cluster, fetch).await {
@@ -120,7 +121,12 @@ where
 }
 
 /// Merges the nodes' pages.
-pub fn merge<T: PagedRow>(view: &View, pages: Vec<(NodeId, NodePage<T>)>, limit: usize) -> MergedPage<T> {
+pub fn merge<T: PagedRow>(
+    view: &View,
+    workload: &str,
+    pages: Vec<(NodeId, NodePage<T>)>,
+    limit: usize,
+) -> MergedPage<T> {
     let (mut rows, mut covered_shards) = (BTreeMap::new(), BTreeSet::new());
     // Beyond the end of any node's full page, rows from that node may be missing.
     let mut complete_until: Option<T::SortKey> = None;
@@ -136,7 +142,8 @@ pub fn merge<T: PagedRow>(view: &View, pages: Vec<(NodeId, NodePage<T>)>, limit:
         rows.retain(|sort_key, _| sort_key <= until);
     }
     let has_more = rows.len() > limit || complete_until.is_some();
-    let unknown_shards = view.map.shards().filter(|shard| !covered_shards.contains(shard)).count();
+    let unknown_shards =
+        view.shards_of(workload).iter().filter(|shard| !covered_shards.contains(shard)).count();
     MergedPage { rows: rows.into_values().take(limit).collect(), more: has_more, unknown_shards }
 }
 

@@ -48,9 +48,9 @@ pub async fn list(server: &NodeServer, name: &str, query: ObjectListQuery) -> Re
     let request = SizesRequest { page, subject };
     let local = || local_page(server, &request);
     let pages =
-        paging::fetch_pages(server, &view, "sizes", || rpc::ObjectSizes(request.clone()), local).await;
+        paging::fetch_pages(server, &view, name, "sizes", || rpc::ObjectSizes(request.clone()), local).await;
     check_not_restoring(&server.cluster.view(), &request.page.workload)?;
-    let page = paging::merge(&view, pages, request.page.limit);
+    let page = paging::merge(&view, name, pages, request.page.limit);
     let (objects, bytes): (Vec<String>, _) = page.rows.into_iter().map(|(_, row)| row).unzip();
     let next = objects.last().filter(|_| page.more).cloned();
     Ok(Objects { objects, bytes, next, unknown_shards: page.unknown_shards })

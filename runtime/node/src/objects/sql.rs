@@ -1,16 +1,16 @@
 //! Sends an operator's SQL statement to the object's owner.
 
-use bytes::Bytes;
-use serde::de::DeserializeOwned;
-use shardloom_protocol::operation::Operation;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use serde::de::DeserializeOwned;
 use shardloom_api::sql::{
     JsonSqlValue, LIST_TABLES, SqlRequest, SqlResult, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX,
 };
 use shardloom_protocol::call::GuestRequest;
 use shardloom_protocol::objects::ObjectCommand;
+use shardloom_protocol::operation::Operation;
 use shardloom_protocol::sql::{SqlCommand, SqlReply};
 
 use super::inspect::object_scoped_workload;

@@ -42,17 +42,18 @@ pub async fn set(
         check_not_gateway(workload)?;
     }
     let workload = change.workload.clone();
+    let shards = workload.as_ref().map_or_else(|| view.map.shards().collect(), |name| view.shards_of(name));
     let write = server.cluster.write_and_await_all_nodes(authorization, ControlCommand::SetFence(change));
     if !is_fenced {
         return write.await.map(drop);
     }
     let entry = flush::before(server, workload, write).await?;
-    settle_all(server, entry.index).await
+    settle_all(server, entry.index, shards).await
 }
 
-async fn settle_all(server: &NodeServer, index: u64) -> Result<(), Problem> {
+async fn settle_all(server: &NodeServer, index: u64, shards: Vec<ShardId>) -> Result<(), Problem> {
     let deadline = Instant::now() + TOTAL_TIMEOUT;
-    let mut pending: BTreeSet<ShardId> = server.cluster.view().map.shards().collect();
+    let mut pending = BTreeSet::from_iter(shards);
     while Instant::now() < deadline {
         let nodes = server.cluster.view().live_nodes().collect();
         let local = || settle_local(server, index);

@@ -20,6 +20,7 @@ pub mod plans;
 pub mod releases;
 pub mod repair;
 pub mod rescue_token;
+pub mod reshard;
 pub mod secrets;
 pub mod shard_sizes;
 pub mod state;

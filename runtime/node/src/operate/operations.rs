@@ -34,7 +34,12 @@ pub async fn abort(server: &NodeServer, authorization: &AuthorizedAction, id: u6
     let mut rows = 0;
     let aborted = view.operations.ended().find(|record| record.operation.id == id);
     let restore = aborted.and_then(|record| record.operation.restore());
-    let staged = view.restores.staging.aborted.iter().filter(|(_, number)| Some(**number) == restore);
+    let staged = view
+        .restores
+        .staging
+        .aborted
+        .iter()
+        .filter(|(_, number)| Some(**number) == restore || **number == abort_index);
     for (name, _) in view.erasures.all().iter().filter(|(_, deleted)| **deleted == abort_index).chain(staged)
     {
         rows += deletion::remove(server, name, abort_index).await?;
@@ -65,7 +70,7 @@ pub(crate) async fn expire_backups(server: &NodeServer) {
                 continue;
             }
             let authorization =
-                check_access(&Identity::Node(view.this_node), ClusterAction::ExpireBackup, &view.access)
+                check_access(&Identity::Node(view.this_node), ClusterAction::ExpireOperation, &view.access)
                     .expect("nodes may expire backups");
             let step = AdminStep::Expire { operation: operation.id };
             if let Err(error) = server.cluster.write(&authorization, step.into()).await {

@@ -140,18 +140,29 @@ pub async fn repair(
     if damaged.is_empty() {
         return Ok(damaged);
     }
-    let mut new_owners = reachable.iter().cycle();
+    let view = server.cluster.view();
     let mut changes = Vec::with_capacity(damaged.len());
     for DamagedShard { shard, base, survivors, partly_readable, .. } in &damaged {
         let mut replicas: Vec<Replica> = survivors.iter().map(|(replica, _)| *replica).collect();
         if replicas.is_empty() {
             replicas.extend(partly_readable.first());
         }
+        let is_in_pool = |replica: &Replica| {
+            let labels = view.members.get(&replica.node).map(|member| &member.labels);
+            labels.zip(view.pools.of_shard(*shard)).is_some_and(|(labels, (_, pool))| pool.admits(labels))
+        };
         if replicas.is_empty() {
-            replicas.extend(new_owners.next());
+            replicas.extend(reachable.iter().copied().filter(is_in_pool).cycle().nth(changes.len()));
         }
-        let no_owner = || Problem::new(Code::ShardUnavailable, "no reachable node can own the shard");
-        let owner = replicas.first().ok_or_else(no_owner)?.node;
+        let no_owner = || {
+            Problem::new(
+                Code::ShardUnavailable,
+                format!("no reachable node of its pool can own shard {shard}"),
+            )
+        };
+        let may_own =
+            |replica: &&Replica| is_in_pool(replica) || view.map.owner(*shard) == Some(replica.node);
+        let owner = replicas.iter().find(may_own).ok_or_else(no_owner)?.node;
         changes.push(Change { shard: *shard, base: *base, owner, replicas: replicas.into_iter().collect() });
     }
     let encoded_changes =

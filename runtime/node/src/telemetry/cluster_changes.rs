@@ -10,7 +10,7 @@ use shardloom_sharding::protocol::leader::MoveCounters;
 use shardloom_store::DiskSpace;
 use tokio::time::Instant;
 
-use super::metrics::{Metrics, MoveLabels};
+use super::metrics::{Metrics, MoveLabels, PoolLabels};
 use crate::cluster::ClusterClient;
 use crate::view::View;
 
@@ -73,6 +73,13 @@ impl ClusterChangeObserver {
         observe_moves(view, metrics, is_leader);
         self.observe_move_counts(view, metrics);
         metrics.shards_unowned.set(count_unowned(view));
+        for (name, pool) in view.pools.iter() {
+            let unowned = pool.shard_count() - view.owned_count(pool);
+            metrics
+                .pool_shards_unowned
+                .get_or_create(&PoolLabels { pool: name.to_owned() })
+                .set(unowned.into());
+        }
         for shard in view.unsettled.keys() {
             self.unsettled.entry(*shard).or_insert(now);
         }

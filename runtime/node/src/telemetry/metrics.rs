@@ -89,6 +89,7 @@ pub struct Metrics {
     pub elections: Histogram,
     /// Shards that no live node serves, as seen by this node.
     pub shards_unowned: Gauge,
+    pub pool_shards_unowned: Family<PoolLabels, Gauge>,
     /// Time from a proposal to move another node's shard here until this node serves it.
     pub handovers: Histogram,
     /// Time from a proposal to its commit, as seen by the leader.
@@ -132,6 +133,11 @@ impl ToleranceMetrics {
         self.shards_at_risk.set(tolerance.shards_at_risk as i64);
         self.critical_zones.set(tolerance.critical_zones.len() as i64);
     }
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Hash, EncodeLabelSet)]
+pub struct PoolLabels {
+    pub pool: String,
 }
 
 /// The outcome of a move and the reason for it.
@@ -232,6 +238,7 @@ impl Metrics {
             fenced_workloads: Gauge::default(),
             elections: Histogram::new(CHANGE_BUCKETS_S),
             shards_unowned: Gauge::default(),
+            pool_shards_unowned: Family::default(),
             handovers: Histogram::new(CHANGE_BUCKETS_S),
             reshards: Histogram::new(CHANGE_BUCKETS_S),
             moves: MoveMetrics::default(),
@@ -311,6 +318,11 @@ impl Metrics {
         );
         let unowned_help = "Shards that no live node is serving, as seen by this node";
         registry.register("shards_unowned", unowned_help, metrics.shards_unowned.clone());
+        registry.register(
+            "pool_shards_unowned",
+            "Shards of a pool that have no live owner",
+            metrics.pool_shards_unowned.clone(),
+        );
         for (name, help, histogram) in [
             ("timer_lateness", "Time from a timer's due time to the start of its call", &metrics.timers),
             ("election", "Time without a leader", &metrics.elections),

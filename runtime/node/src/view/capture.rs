@@ -42,7 +42,9 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
         full_nodes.remove(&cluster.me());
     }
     let map = state.shards.committed();
-    let unchanged_map = previous.map(|view| &view.map).filter(|old| map.changed_since(old).next().is_none());
+    let unchanged_map = previous
+        .map(|view| &view.map)
+        .filter(|old| old.shard_count() == map.shard_count() && map.changed_since(old).next().is_none());
     let orphaned_shards = orphaned_states::find(cluster, map);
     let mut view = View {
         cluster_id: state.founding.cluster,
@@ -63,6 +65,7 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
             .chain(orphaned_states::warning(&orphaned_shards))
             .chain(warnings::full_disks(cluster, &full_nodes))
             .chain(warnings::fences(&state.fences))
+            .chain(super::pools::warnings(state))
             .chain(warnings::zones_missing(state))
             .chain(warnings::quarantines(&members))
             .chain(warnings::labels_missing(state, &members))
@@ -76,6 +79,10 @@ pub(crate) fn snapshot(cluster: &ClusterHandle, http_address: Option<&str>, prev
         undeployed_key_sources: BTreeMap::new(),
         undeployed_object_scoped: BTreeSet::new(),
         undeployed_rules: BTreeMap::new(),
+        undeployed_pools: BTreeMap::new(),
+        pools: Arc::default(),
+        reshard: None,
+        last_reshard_step: 0,
         movable: BTreeSet::new(),
         function_locks: BTreeMap::new(),
         paused: BTreeSet::new(),
@@ -117,7 +124,7 @@ fn member(
 ) -> Member {
     let member = &control.members[&node];
     let quarantine = control.exclusions.quarantine(node).map(|quarantine| quarantine.reason.clone());
-    let missing_labels: Vec<RequiredLabel<'_>> = control.exclusions.missing_labels(&member.labels).collect();
+    let missing_labels: Vec<RequiredLabel<'_>> = control.missing_labels(member);
     let is_unreachable = status.unreachable.contains(&node);
     let role = if leader == Some(node) {
         NodeRole::Leader

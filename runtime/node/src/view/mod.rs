@@ -4,6 +4,7 @@ pub(crate) mod capture;
 pub(crate) mod inherited;
 mod orphaned_states;
 pub mod owned_shards;
+mod pools;
 mod releases;
 pub mod remedies;
 pub(crate) mod warnings;
@@ -14,13 +15,12 @@ use std::time::Duration;
 
 use shardloom_api::nodes::{NodeRole, NodeState};
 use shardloom_cluster::leadership::inputs::MovesSummary;
-use shardloom_control::admin_operations::AdminOperations;
+use shardloom_control::admin_operations::{AdminOperations, Reshard};
 use shardloom_control::releases::Applications;
 use shardloom_control::{
-    self as control, AccessTokens, ControlState, Erasures, FormatLevel, Labels, Restores, Secrets, Settings,
-    WeigherConfig, WeigherState, WorkloadSecrets, WorkloadVersion,
+    self as control, AccessTokens, ControlState, Erasures, Fences, FormatLevel, FunctionLock, Labels,
+    Restores, Secrets, Settings, WeigherConfig, WeigherState, WorkloadSecrets, WorkloadVersion,
 };
-use shardloom_control::{Fences, FunctionLock};
 use shardloom_objects::messages::RestoreHistory;
 use shardloom_objects::timers::RESTORING;
 use shardloom_protocol::access_rules::AccessRules;
@@ -28,10 +28,12 @@ use shardloom_protocol::admission::AuthMode;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::environment::Names;
 use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::layout::PoolLayout;
 use shardloom_protocol::workload::{BodyMode, InstanceReuse, StateScope, WorkloadSpec};
 use shardloom_sharding::canary::CanaryShare;
 use shardloom_sharding::ids::{ClusterId, Epoch, NodeId, ShardId, Term};
 use shardloom_sharding::map::ShardMap;
+use shardloom_sharding::pools::Pools;
 use shardloom_sharding::protocol::leader::MoveCounters;
 use shardloom_sharding::protocol::lease::{IMPLICIT_TIMING, LeaseBound};
 use shardloom_sharding::protocol::timing::{Time, add_drift_margin};
@@ -64,6 +66,11 @@ pub struct View {
     pub moves: Arc<MovesSummary>,
     /// The committed shard map, which also defines the cluster's shard count.
     pub map: Arc<ShardMap>,
+    pub pools: Arc<Pools>,
+    /// The running reshard.
+    pub reshard: Option<Arc<Reshard>>,
+    /// The index of the last entry that began or ended a reshard.
+    pub last_reshard_step: u64,
     /// Shards with a valid but uncommitted proposal, and whether the leader has suspended it for now. All
     /// other shards are settled.
     pub unsettled: Arc<BTreeMap<ShardId, HandoverStatus>>,
@@ -86,6 +93,8 @@ pub struct View {
     pub undeployed_key_sources: BTreeMap<String, KeyFrom>,
     /// Undeployed workloads whose state has object scope.
     pub undeployed_object_scoped: BTreeSet<String>,
+    /// The pools of the undeployed workloads that chose any.
+    pub undeployed_pools: BTreeMap<String, PoolLayout>,
     /// The access rules of the undeployed workloads that have any.
     pub undeployed_rules: BTreeMap<String, AccessRules>,
     /// Workloads whose key placement a deploy may be about to change. A write by such a workload must clear
@@ -402,6 +411,10 @@ impl View {
         self.undeployed_key_sources = state.keys_left_by.clone();
         self.undeployed_object_scoped = state.objects_left.clone();
         self.undeployed_rules = state.rules_left.clone();
+        self.undeployed_pools = state.pools_left.clone();
+        self.pools = state.pools.clone();
+        self.reshard = state.admin_operations.reshard().cloned();
+        self.last_reshard_step = state.last_reshard_step;
         self.movable = state.movable.keys().cloned().collect();
         let held_lock = |name: &String| Some((name.clone(), state.function_lock(name)?));
         self.function_locks = state.movable.keys().filter_map(held_lock).collect();
@@ -441,12 +454,13 @@ impl View {
 
     /// Returns whether a workload's timers and incoming messages must wait.
     pub fn is_paused_or_fenced(&self, workload: &str) -> bool {
-        self.paused.contains(workload) || self.fences.covers(workload)
+        self.paused.contains(workload) || self.fences.covers(workload) || self.reshard_of(workload).is_some()
     }
 
     /// Returns whether a pause or a fence holds a timer.
     pub fn holds_timer(&self, workload: &Workload, timer: &str) -> bool {
         match timer {
+            _ if self.reshard_of(&workload.name).is_some() => true,
             RESTORING => false,
             // A paused workload serves calls. Their timeouts are in memory, and would be lost if they waited.
             WAKE_TIMER if workload.spec.resident => self.fences.covers(&workload.name),

@@ -82,6 +82,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
         component:
             case(&faulty, &json!({ "component": posted_manifest["component"] }), Visible(call("ok", ""), "no method")),
         shard_function: inherited(&faulty, "shard_function", Value::Null, json!(function)),
+        pools: inherited(&posted_manifest, "pools", json!({}), json!({ "prefixes": { "a": "default" } })),
         config: case(&faulty, &json!({ "config": { "word": "loud" } }), Visible(call("config", ""), "loud")),
         limits: case(
             &faulty,

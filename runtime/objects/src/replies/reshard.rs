@@ -103,6 +103,13 @@ impl RecordIndex {
     }
 }
 
+/// Strips the reply from a staged record. Its row may have a suffix.
+pub(crate) fn without_reply(row: &[u8], staged: &[u8]) -> Result<Bytes, StateError> {
+    let (_, header, value) = parse_staged(row.get(..=NAME_BYTES).unwrap_or(row), staged)?;
+    let (record, owner) = parse(value)?;
+    Ok([write(&header)?, encode(&IdempotencyRecord { reply: None, ..record }, owner)?].concat().into())
+}
+
 /// Selects the newest [`RECORDS_MAX`] of the staged records of a new shard.
 #[derive(Default)]
 pub(crate) struct RecordSelection {

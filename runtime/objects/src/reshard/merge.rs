@@ -27,7 +27,7 @@ pub fn merge_shard<E: From<StateError>>(
     read_staged: &RowReader<'_, E>,
     emit: &mut dyn FnMut(StateRow) -> Result<(), E>,
 ) -> Result<u64, E> {
-    let moved = plan.workloads.keys().filter(|name| plan.moves(name));
+    let moved = plan.workloads.keys().filter(|name| plan.divides(name));
     let mut workloads: BTreeMap<&str, SharedState> =
         moved.map(|name| (name.as_str(), SharedState::default())).collect();
     let mut row_digests = Vec::new();

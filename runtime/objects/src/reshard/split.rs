@@ -1,16 +1,16 @@
 //! The first step of resharding: assigns the rows of each old shard to new shards.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use shardloom_protocol::layout::Layout;
 use shardloom_protocol::shard_file::StateRow;
 use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::messages::MessageName;
 use shardloom_sharding::protocol::rules::AllRules;
 
 use super::row_role::RowRole;
-use super::{KeyMovement, ReshardPlan, RowReader, ShardLookup, split_key};
+use super::{KeyMovement, ReshardPlan, RowReader, ShardLookup, possible_shards, split_key};
 use crate::erasure::ErasureMarker;
 use crate::extract::is_delivered;
 use crate::in_flight::{DeliveryMarks, OutgoingMessage};
@@ -20,7 +20,7 @@ use crate::messages::{self, Channel, PENDING, SentMessage, decode};
 use crate::outbox::UNROUTABLE;
 use crate::parts::{self, PartsId};
 use crate::quota::metered_bytes;
-use crate::replies::reshard::{RecordAge, RecordIndex};
+use crate::replies::reshard::{RecordAge, RecordIndex, without_reply};
 use crate::rows::RowKind;
 use crate::staged_restore::staging_area::StagingArea;
 use crate::state::StateError;
@@ -70,7 +70,7 @@ pub struct FullestShard {
 /// A staged idempotency record whose key is unknown, and the new shards that the key may be on.
 struct CopiedRecord {
     row: StateRow,
-    shards: RangeInclusive<u32>,
+    shards: Vec<ShardId>,
 }
 
 #[derive(Default)]
@@ -81,10 +81,10 @@ struct ShardSizes {
 
 /// The references between a workload's rows on one old shard.
 #[derive(Default)]
-struct ShardIndex {
-    records: RecordIndex,
+pub(super) struct ShardIndex {
+    pub(super) records: RecordIndex,
     /// The key that each large value belongs to.
-    parts: BTreeMap<PartsId, String>,
+    pub(super) parts: BTreeMap<PartsId, String>,
     /// The number of sent messages that have been read.
     outgoing: u64,
     /// The delivery marks.
@@ -123,7 +123,7 @@ impl<'a> Splitter<'a> {
         read(&mut |row| {
             let (workload, key) = split_key(&row)?;
             match indexes.get_mut(workload) {
-                Some(index) if plan.moves(workload) => Ok(index.add_row(workload, &key, &row.value)?),
+                Some(index) if plan.divides(workload) => Ok(index.add_row(workload, &key, &row.value)?),
                 _ => Ok(()),
             }
         })?;
@@ -143,7 +143,7 @@ impl<'a> Splitter<'a> {
     /// Stages the records whose key is unknown, once all shards are split.
     pub fn finish<E>(self, stage: &mut StagedSink<'_, E>) -> Result<SplitSummary, E> {
         for CopiedRecord { row, shards } in self.copies.into_values() {
-            shards.into_iter().try_for_each(|shard| stage(ShardId(shard), row.clone()))?;
+            shards.into_iter().try_for_each(|shard| stage(shard, row.clone()))?;
         }
         let max = |sizes: BTreeMap<ShardId, u64>| sizes.into_values().max().unwrap_or(0);
         let fullest = self.sizes.into_iter().map(|(workload, ShardSizes { old, new })| {
@@ -167,7 +167,12 @@ impl<'a> Splitter<'a> {
                 let destination = self.route_message(shard, workload, index.outgoing, &row, &value)?;
                 return Ok(destination.map(|(new_shard, row)| (new_shard, row, value)));
             }
-            _ if !self.plan.moves(workload) => Some(shard),
+            Some(RowRole::DeliveryMark) if self.plan.moves(workload) => {
+                let is_used =
+                    self.plan.keeps_numbers() && self.possible_shards(workload, None).contains(&shard);
+                is_used.then_some(shard)
+            }
+            _ if !self.plan.divides(workload) => self.plan.whole_shard(workload, shard),
             None => return Err(unknown_row(workload, &row)),
             Some(RowRole::Keyed(key) | RowRole::Inbox(key, _) | RowRole::PartsManifest(key)) => {
                 Some(self.shard_of(workload, key)?)
@@ -188,15 +193,17 @@ impl<'a> Splitter<'a> {
                 let record = index.records.stage(&value)?;
                 value = record.value;
                 if record.key.is_none() {
-                    let copy = StateRow::new(workload, &row, value.clone());
-                    self.add_copy(record.age, copy, self.possible_shards(workload, shard));
+                    let shards = self.possible_shards(workload, Some(shard));
+                    let copy = if self.plan.new_pools.are_in_one_pool(&shards) {
+                        value.clone()
+                    } else {
+                        without_reply(&row, &value)?
+                    };
+                    self.add_copy(record.age, StateRow::new(workload, &row, copy), shards);
                 }
                 record.key.map(|key| self.shard_of(workload, key)).transpose()?
             }
-            Some(RowRole::DeliveryMark) => {
-                (self.plan.old_shard_count == self.plan.new_shard_count).then_some(shard)
-            }
-            Some(RowRole::Bookkeeping) => None,
+            Some(RowRole::Bookkeeping | RowRole::DeliveryMark) => None,
         };
         Ok(new_shard.map(|new_shard| (new_shard, row, value)))
     }
@@ -218,7 +225,7 @@ impl<'a> Splitter<'a> {
         // only by its old channel and name.
         let has_live_mark = plan.is_same_cluster && !plan.workloads.contains_key(receiver);
         if has_live_mark || !(plan.moves(sender) || plan.moves(receiver)) {
-            return Ok(Some((shard, row.clone())));
+            return Ok(plan.whole_shard(sender, shard).map(|shard| (shard, row.clone())));
         }
         // The new channel has no mark that could filter a duplicate.
         if OutgoingMessage::parse(shard, sender, row).is_some_and(|message| self.marks.is_delivered(&message))
@@ -227,8 +234,8 @@ impl<'a> Splitter<'a> {
         }
         let message = decode::<SentMessage>(value).ok();
         let from = match &message {
-            Some(message) if plan.moves(sender) => self.shard_of(sender, &message.from)?,
-            _ => ShardId(shard.0 % plan.new_shard_count),
+            Some(message) if plan.divides(sender) => self.shard_of(sender, &message.from)?,
+            _ => plan.whole_shard(sender, shard).unwrap_or(ShardId(0)),
         };
         // The sender's owner retries the lookup for an unroutable message.
         let to = message.and_then(|message| (self.lookup)(receiver, &message.to).ok()).unwrap_or(UNROUTABLE);
@@ -250,20 +257,22 @@ impl<'a> Splitter<'a> {
         Ok(shard)
     }
 
-    /// Returns the new shards that the keys of an old shard can move to.
-    fn possible_shards(&self, workload: &str, shard: ShardId) -> RangeInclusive<u32> {
-        let (old_count, new_count) = (self.plan.old_shard_count, self.plan.new_shard_count);
-        if self.plan.workloads.get(workload) != Some(&KeyMovement::Rescaled) {
-            return 0..=new_count - 1;
+    /// Returns the new shards that the keys of an old shard, or of any, can move to.
+    fn possible_shards(&self, workload: &str, shard: Option<ShardId>) -> Vec<ShardId> {
+        let ReshardPlan { old_pools, new_pools, workloads, .. } = self.plan;
+        let Some(KeyMovement::ByKey { old, new }) = workloads.get(workload) else { return Vec::new() };
+        match shard {
+            Some(shard) => {
+                possible_shards((Layout::as_ref(old), old_pools), (Layout::as_ref(new), new_pools), shard)
+            }
+            None => new.pools.shards(new_pools),
         }
-        let (shard, old_count, new_count) = (u64::from(shard.0), u64::from(old_count), u64::from(new_count));
-        (shard * new_count / old_count) as u32..=(((shard + 1) * new_count - 1) / old_count) as u32
     }
 
-    fn add_copy(&mut self, age: RecordAge, row: StateRow, shards: RangeInclusive<u32>) {
+    fn add_copy(&mut self, age: RecordAge, row: StateRow, shards: Vec<ShardId>) {
         // The copy that waits in memory counts too.
         let cost = |CopiedRecord { row, shards }: &CopiedRecord| {
-            (row.key.len() + row.value.len()) as u64 * u64::from(shards.end() - shards.start() + 2)
+            (row.key.len() + row.value.len()) as u64 * (shards.len() as u64 + 1)
         };
         let copy = CopiedRecord { row, shards };
         self.copies_bytes += cost(&copy);
@@ -279,7 +288,7 @@ impl<'a> Splitter<'a> {
 }
 
 impl ShardIndex {
-    fn add_row(&mut self, workload: &str, row: &[u8], value: &[u8]) -> Result<(), StateError> {
+    pub(super) fn add_row(&mut self, workload: &str, row: &[u8], value: &[u8]) -> Result<(), StateError> {
         let role = RowRole::of(row).ok_or_else(|| unknown_row(workload, row))?;
         self.records.add_row(row, value)?;
         if let Some(key) = role.key() {
@@ -320,7 +329,7 @@ impl ShardIndex {
     }
 }
 
-fn unknown_row(workload: &str, row: &[u8]) -> StateError {
+pub(super) fn unknown_row(workload: &str, row: &[u8]) -> StateError {
     StateError::new(format!(
         "the row \"{}\" of {workload} belongs to no object. If a newer release wrote the backup, restore it with \
          that release",

@@ -6,6 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use proptest::prelude::*;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
+use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout;
 use shardloom_protocol::live::{FeedEntry, SocketContext, SocketId};
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_sharding::ids::{Epoch, NodeId, Position};
@@ -328,14 +330,17 @@ impl Cluster {
     }
 
     fn plan(&self, layout: Layout) -> ReshardPlan {
+        let with_function = |function: u8| {
+            let shard_function = (function > 0).then_some(Digest([function; 32]));
+            Box::new(layout::Layout { shard_function, ..layout::Layout::default() })
+        };
         let movement = |name| match (self.layout.function(name), layout.function(name)) {
             (old, new) if old == new && self.layout.shards == layout.shards => KeyMovement::None,
-            (0, 0) => KeyMovement::Rescaled,
-            _ => KeyMovement::Arbitrary,
+            (old, new) => KeyMovement::ByKey { old: with_function(old), new: with_function(new) },
         };
         ReshardPlan {
-            old_shard_count: self.layout.shards,
-            new_shard_count: layout.shards,
+            old_pools: Pools::new(self.layout.shards),
+            new_pools: Pools::new(layout.shards),
             workloads: WORKLOADS.into_iter().map(|name| (name.to_owned(), movement(name))).collect(),
             is_same_cluster: false,
             origin: self.origin + 1,

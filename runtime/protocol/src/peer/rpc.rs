@@ -18,14 +18,14 @@ use crate::digest::Digest;
 use crate::live::{
     FeedBacklog, FeedNotification, FeedSubscription, LiveReply, LiveRequest, ObjectName, SocketId,
 };
-use crate::load;
 use crate::messages::{self, ListedMessage, MessageAlert, MessagesRequest, SentStatusRequest};
 use crate::objects::{ObjectRowsRequest, ObjectsRequest, SizesRequest};
 use crate::placement::{ComparisonReport, ComparisonRequest};
+use crate::reshard::{ReshardReply, ReshardRequest};
 use crate::secret_keys::SecretKey;
 use crate::shard_file::StateRow;
-use crate::sql;
 use crate::timers::{ListedTimer, TimerAlert, TimersRequest};
+use crate::{load, sql};
 
 /// A peer request with a known reply type.
 pub trait Rpc {
@@ -135,6 +135,7 @@ rpcs! {
     DeleteState { name: String, deleted: u64 } => DeletedState(Result<DeletionProgress, String>);
     ReadShard(super::ReadShard) => ReadShard(Result<ShardPart, TransferError>);
     RestoreRows(super::RestoreRows) => RestoredRows(Result<(), TransferError>);
+    Reshard(Box<ReshardRequest>) => Resharded(ReshardReply);
 
     // Objects, timers and messages
     Objects(ObjectsRequest) => Objects(Result<NodePage<String>, String>);

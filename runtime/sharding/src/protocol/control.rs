@@ -5,11 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use super::rules::{AllRules, Rule, Rules};
 use crate::change::{Change, Replicas};
 use crate::ids::{Epoch, NodeId, Replica, ShardId, Term};
 use crate::map::{REPLICAS_MAX, ShardMap};
-
-use super::rules::{AllRules, Rule, Rules};
 
 /// A shard's owner and replicas in one epoch.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Default, serde::Serialize, serde::Deserialize)]
@@ -136,6 +135,13 @@ impl ShardControl {
             repairs: BTreeMap::new(),
             repaired: BTreeMap::new(),
         }
+    }
+
+    /// Appends `count` unassigned shards, and returns them.
+    pub fn add_shards(&mut self, count: u32) -> Vec<ShardId> {
+        let start = self.committed.shard_count();
+        self.committed.add_shards(count);
+        (start..start + count).map(ShardId).collect()
     }
 
     pub fn committed(&self) -> &ShardMap {
@@ -267,7 +273,8 @@ impl ShardControl {
 
 /// Serializes the map with its own codec.
 mod map_bytes {
-    use serde::{Deserialize, Deserializer, Serializer, de::Error};
+    use serde::de::Error;
+    use serde::{Deserialize, Deserializer, Serializer};
 
     use crate::map::ShardMap;
     use crate::map_codec::{decode_map, encode_map};

@@ -24,15 +24,6 @@ mod takeovers;
 
 use std::time::Duration;
 
-use crate::change::Change;
-use crate::ids::{Epoch, NodeId, ShardId, Term};
-use crate::plan::{Member, PlanSettings};
-
-use super::lease::LeaseBound;
-use super::messages::{FromLeader, ToLeader};
-use super::node::ChangedShards;
-use super::timing::{Time, Timing};
-
 pub use self::backoff::StalledMove;
 pub use self::core::LeaderCore;
 pub use self::flaps::{FLAPS_MAX, FlapRule, may_be_quarantined};
@@ -44,6 +35,13 @@ pub use self::preview::{
 };
 pub use self::progress::TotalProgress;
 pub use self::sizes::SizeReports;
+use super::lease::LeaseBound;
+use super::messages::{FromLeader, ToLeader};
+use super::node::ChangedShards;
+use super::timing::{Time, Timing};
+use crate::change::Change;
+use crate::ids::{Epoch, NodeId, ShardId, Term};
+use crate::plan::{Groups, Member, PlanSettings};
 
 /// Identifies a control log write that the shell was asked to make.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -63,6 +61,8 @@ pub enum LeaderEvent {
     /// The members and their status in the control state: `Live`, `Quarantined`, `Ineligible`, `Draining` or
     /// `Lost`. The core detects unreachable members itself.
     Members(Vec<Member>),
+    /// The constraints that follow from the pools and from the members' labels.
+    Groups(Groups),
     /// The weights of all shards.
     Weights(Vec<u32>),
     /// An operator has set or unset the weigher, which ends all cooldowns. It is sent before the `Weights`

@@ -27,7 +27,21 @@ const GROUPS: [(&str, &[&str]); 9] = [
     ),
     ("Monitor", &["status", "health", "top", "logs", "events", "audit"]),
     ("Manage the cluster", &["node", "nodes", "endpoints", "settings", "step-down"]),
-    ("Place shards", &["shards", "why", "plan", "rebalance", "weigher", "shard-function"]),
+    (
+        "Place shards",
+        &[
+            "shards",
+            "why",
+            "plan",
+            "rebalance",
+            "weigher",
+            "shard-function",
+            "pools",
+            "pool",
+            "pool-function",
+            "reshard",
+        ],
+    ),
     ("Back up and recover", &["backup", "backups", "restore", "operations", "repair", "salvage"]),
     ("Access and setup", &["login", "token", "certificates", "completion"]),
 ];

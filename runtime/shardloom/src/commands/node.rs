@@ -170,7 +170,7 @@ struct PlacementFlags {
     /// Capacity relative to other nodes [default: 100]
     #[arg(long, env = "SHARDLOOM_CAPACITY", value_name = "N")]
     capacity: Option<u32>,
-    /// Label that workloads can require with `deploy --require-label`. Labels appear in the node list. Can be
+    /// Label that pools and `deploy --require-label` can require. Labels appear in the node list. Can be
     /// repeated.
     #[arg(long, value_name = "KEY=VALUE")]
     label: Vec<String>,

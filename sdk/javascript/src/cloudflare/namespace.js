@@ -1,9 +1,8 @@
 // The binding of a Durable Object class.
 
 import { log } from "../log.js";
-import { DurableObjectId, idFromString, keyOf, keyOfName, newUniqueId } from "./id.js";
+import { DurableObjectId, idFromString, keyOf, keyOfName, newUniqueId, prefixFor } from "./id.js";
 import { createStub } from "./stub.js";
-import { unsupported } from "./unsupported.js";
 
 /** Maximum names per namespace whose keys are remembered, which saves two hashes each. They take up to 200 KiB. */
 const CACHED_NAMES_MAX = 512;
@@ -26,12 +25,17 @@ function reportIgnored(options) {
 
 export class DurableObjectNamespace {
   #className;
+  #prefix;
   /** @type {Map<string, string> | undefined} */
   #keysByName;
 
-  /** @param {string} className */
-  constructor(className) {
+  /**
+   * @param {string} className
+   * @param {string} [prefix] The prefix of all IDs, in a namespace that is restricted to a jurisdiction.
+   */
+  constructor(className, prefix = "") {
     this.#className = className;
+    this.#prefix = prefix;
   }
 
   /** @param {string} name */
@@ -42,7 +46,7 @@ export class DurableObjectNamespace {
 
   /** @param {string} name */
   #deriveKey(name) {
-    const key = keyOfName(this.#className, name);
+    const key = keyOfName(this.#className, name, this.#prefix);
     if (this.#keysByName === undefined || this.#keysByName.size === CACHED_NAMES_MAX) this.#keysByName = new Map();
     if (name.length <= CACHED_NAME_LENGTH_MAX) this.#keysByName.set(name, key);
     return key;
@@ -53,10 +57,13 @@ export class DurableObjectNamespace {
     return idFromString(this.#className, `${text}`);
   }
 
-  /** @param {{ jurisdiction?: string }} [options] */
+  /** @param {{ jurisdiction?: string | null }} [options] */
   newUniqueId(options) {
-    this.jurisdiction(options?.jurisdiction);
-    return newUniqueId(this.#className);
+    const prefix = prefixFor(options?.jurisdiction) || this.#prefix;
+    if (this.#prefix !== "" && prefix !== this.#prefix) {
+      throw new TypeError("newUniqueId called on jurisdictional subnamespace with a different jurisdiction");
+    }
+    return newUniqueId(this.#className, prefix);
   }
 
   /**
@@ -67,6 +74,9 @@ export class DurableObjectNamespace {
     if (options !== undefined) reportIgnored(options);
     if (!(id instanceof DurableObjectId)) throw new TypeError("Failed to execute 'get' on 'DurableObjectNamespace': parameter 1 is not of type 'DurableObjectId'.");
     if (!keyOf(id).startsWith(`${this.#className}/`)) throw new TypeError("Durable Object ID is not valid for this namespace.");
+    if (this.#prefix !== "" && !id.toString().startsWith(this.#prefix)) {
+      throw new TypeError("get called on jurisdictional subnamespace with an ID from a different jurisdiction");
+    }
     return createStub(id);
   }
 
@@ -79,9 +89,9 @@ export class DurableObjectNamespace {
     return createStub(this.idFromName(name));
   }
 
-  /** @param {string} [name] */
+  /** @param {string | null} [name] The name of a pool. Without it, the result is not restricted. */
   jurisdiction(name) {
-    if (name) throw unsupported("jurisdictions");
-    return this;
+    const prefix = prefixFor(name);
+    return prefix === this.#prefix ? this : new DurableObjectNamespace(this.#className, prefix);
   }
 }

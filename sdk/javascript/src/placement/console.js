@@ -1,4 +1,4 @@
-// A `console` that discards its output, because shard functions and weighers have no log.
+// A `console` that discards its output, because shard functions, pool functions and weighers have no log.
 
 const discard = () => {};
 

@@ -149,7 +149,7 @@ fn check_rebuild(
     Ok(())
 }
 
-fn lose_all_but_identity(data: &Path) -> Result<()> {
+pub(crate) fn lose_all_but_identity(data: &Path) -> Result<()> {
     for entry in fs::read_dir(data)? {
         let path = entry?.path();
         if path.ends_with(IDENTITY) {

@@ -58,6 +58,7 @@ mod paced_load;
 mod partial_restore;
 mod placement_plugins;
 mod placement_projects;
+mod pools;
 mod procedures;
 mod projects;
 mod proxies;

@@ -8,6 +8,8 @@
 //! | `sh elsewhere` | not run (they need another machine, a compiler or a service manager); `shardloom` must accept their flags |
 //! | `ini` | the same, for `ExecStart=` |
 //!
+//! A command that ends in `<<'EOF'` includes the lines up to `EOF`. To run `cargo`, use a `console` block.
+//!
 //! If a page's first command does not start a node, the test starts `shardloom dev`. Servers and `--follow`
 //! commands run until the end of the page. All ports of a page are shifted by one offset, so that pages can
 //! run in parallel.
@@ -94,6 +96,11 @@ fn deploying_runs() -> Result<()> {
 #[test]
 fn placement_runs() -> Result<()> {
     follow("docs/guides/placement.md")
+}
+
+#[test]
+fn without_sdk_runs() -> Result<()> {
+    follow("docs/guides/without-sdk.md")
 }
 
 #[test]
@@ -327,6 +334,8 @@ impl PageSession {
         command.env("SHARDLOOM_GOSSIP", address(2)).current_dir(self.directory.path());
         // Keep a killed server's temporary files in the test directory, so that they are cleaned up.
         command.env("TMPDIR", self.directory.path());
+        // Pages expect Cargo's output in `target`.
+        command.env_remove("CARGO_TARGET_DIR");
         command.args(["-euo", "pipefail", "-c", &format!("{}{text}", self.variables)]);
         command
     }
@@ -412,7 +421,8 @@ fn assigned_variable(text: &str) -> Option<&str> {
 /// Parses the commands in a page's code blocks. A block may be indented, as in a list.
 fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
     let (mut steps, mut fence, mut is_continuation) = (Vec::<PageStep>::new(), None, false);
-    for (number, line) in (1..).zip(page.lines()) {
+    let mut lines = (1..).zip(page.lines());
+    while let Some((number, line)) = lines.next() {
         let line = line.trim();
         if let Some(info) = line.strip_prefix("```") {
             let is_known = ["", "console", "sh", "sh elsewhere", "ini"].contains(&info);
@@ -446,6 +456,13 @@ fn parse_steps(page: &str) -> Result<Vec<PageStep>> {
         {
             last.text = text.trim_end().to_owned();
             is_continuation = true;
+        }
+        if let Some(last) = steps.last_mut()
+            && last.text.ends_with("<<'EOF'")
+        {
+            let body: Vec<&str> =
+                lines.by_ref().map(|(_, line)| line).take_while(|line| line.trim() != "EOF").collect();
+            last.text.push_str(&format!("\n{}\nEOF", body.join("\n")));
         }
     }
     Ok(steps)
@@ -508,6 +525,11 @@ fn parses_page_commands() -> Result<()> {
         step(18, "ssh a shardloom login", ExpectedResult::Elsewhere),
     ];
     assert_eq!(parse_steps(page)?, expected);
+    let heredoc = "cat > a <<'EOF'\n# b\n\n  c\nEOF";
+    assert_eq!(
+        parse_steps(&format!("```sh\n{heredoc}\nls\n```\n"))?,
+        [step(2, heredoc, ExpectedResult::Success), step(7, "ls", ExpectedResult::Success)]
+    );
     assert_eq!(split_commands("a 'b c' | d \"e\" # f"), [vec!["a", "b c"], vec!["d", "e"]]);
     assert_eq!(
         shift_ports("--http-port 80 http://127.0.0.1:7080/a", 5),

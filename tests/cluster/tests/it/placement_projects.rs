@@ -1,4 +1,4 @@
-//! Shard function and weigher projects, from `shardloom new` to a running cluster.
+//! Shard function, pool function and weigher projects, from `shardloom new` to a running cluster.
 
 use std::fs;
 use std::process::Command;
@@ -131,18 +131,20 @@ fn c_templates_work() {
     }
 }
 
-/// Creates both projects, runs their tests, and uses them on a cluster.
+/// Creates a project of each kind, runs its tests, and builds it. Uses the shard function and the weigher on
+/// a cluster.
 fn check_templates(language: &str, test_command: &str) {
     with_cluster(
         slow_compile_options(1).map(|options| ClusterOptions { shards: 13, ..options }),
         |cluster| {
-            for kind in ["shard-function", "weigher"] {
+            for kind in ["shard-function", "pool-function", "weigher"] {
                 run_ok(cluster, &["new", kind, "--lang", language, "--kind", kind])?;
                 let mut shell = Command::new("sh");
                 let output =
                     with_compilers(shell.args(["-c", test_command]), &cluster.directory().join(kind))?;
                 ensure!(output.status.success(), "{kind}: {output:?}");
             }
+            run_ok(cluster, &["build", "pool-function"])?;
             check_shard_function(cluster)?;
             check_weigher(cluster)
         },

@@ -253,7 +253,6 @@ export const UNSUPPORTED = {
   "ctx.facets": inObject((ctx) => ctx.facets.get("child")),
   getCurrentBookmark: inObject(({ storage }) => storage.getCurrentBookmark()),
   setHibernatableWebSocketEventTimeout: inObject((ctx) => ctx.setHibernatableWebSocketEventTimeout(5)),
-  jurisdictions: (_, env) => env.Probe.jurisdiction("eu"),
   RpcTarget: (stub) => stub.target().catch(messageOf),
   ReadableStream: (stub) => stub.echo(new ReadableStream()).catch(messageOf),
   '"function"': (stub) => stub.echo(() => {}).catch(messageOf),

@@ -18,6 +18,7 @@ use shardloom_preload::world::SECOND;
 use shardloom_preload::{log, world};
 
 use super::ledger::{Interval, Reset, ResetResult, is_visible};
+use super::reshard_under_faults;
 use crate::faults::sleep_up_to;
 use crate::nemesis::Nemesis;
 use crate::plan::Plan;
@@ -62,7 +63,9 @@ pub(super) fn run(
         [client],
         |random, stop| load.call_until(random, stop),
         || {
-            run_clients_during(operators, operate, || nemesis.run_for(cluster, plan.duration()))?;
+            run_clients_during(operators, operate, || {
+                reshard_under_faults(cluster, plan, nemesis, &[WORKLOAD])
+            })?;
             until("the operators to get the workload back", READY_TIMEOUT, || load.make_writable())?;
             let count = load.writes.lock().len();
             until("writes to be acknowledged again", READY_TIMEOUT, || {

@@ -12,7 +12,7 @@ use shardloom_harness::shared::attempt::{Attempt, AttemptOutcome};
 use shardloom_harness::{Cluster, HttpClient};
 use shardloom_preload::log;
 
-const WORKLOAD: &str = "history";
+pub(super) const WORKLOAD: &str = "history";
 const KEY: &str = "ada";
 const DEPLOY_FLAGS: [&str; 3] =
     ["--state-scope=object", "--history=24h", "--config=migration.1=CREATE TABLE t(n, padding)"];

@@ -7,6 +7,7 @@ mod ledger;
 mod liveness;
 mod releases;
 mod replacement;
+pub(crate) mod reshards;
 
 use std::sync::atomic::AtomicU64;
 
@@ -93,7 +94,9 @@ fn calls(cluster: &mut Cluster, plan: &Plan, nemesis: &mut Nemesis) -> Result<()
         name: "object".to_owned(),
         completed: AtomicU64::new(0),
     };
-    let ((), report) = load.run_during(|| nemesis.run_for(cluster, plan.duration()))?;
+    // The register has shard scope.
+    let ((), report) =
+        load.run_during(|| reshard_under_faults(cluster, plan, nemesis, &SharedLoad::WORKLOADS[1..]))?;
     log("checker", &format!("{:?}", report.stats()));
     ensure!(report.writes > 0, "no write was acknowledged");
     report.verify_safety()?;
@@ -103,7 +106,8 @@ fn calls(cluster: &mut Cluster, plan: &Plan, nemesis: &mut Nemesis) -> Result<()
 fn messages(cluster: &mut Cluster, plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
     DurableCallLoad::deploy(cluster)?;
     let load = DurableCallLoad { nodes: cluster.urls(), clients: 2, name: "account".to_owned() };
-    let ((), stats) = load.run_during(|| nemesis.run_for(cluster, plan.duration()))?;
+    let ((), stats) =
+        load.run_during(|| reshard_under_faults(cluster, plan, nemesis, &DurableCallLoad::WORKLOADS))?;
     log("checker", &format!("{stats:?}"));
     Ok(())
 }
@@ -112,10 +116,20 @@ fn sql(cluster: &mut Cluster, plan: &Plan, nemesis: &mut Nemesis) -> Result<()> 
     SqlLoad::deploy(cluster)?;
     let load = SqlLoad { nodes: cluster.urls(), seed: plan.seed, name: "tenant".to_owned() };
     let ((), stats) = history::check_during(cluster, |cluster| {
-        load.run_during(|| nemesis.run_for(cluster, plan.duration()))
+        let workloads = [&SqlLoad::WORKLOADS[..], &[history::WORKLOAD]].concat();
+        load.run_during(|| reshard_under_faults(cluster, plan, nemesis, &workloads))
     })?;
     log("checker", &stats.to_string());
     Ok(())
+}
+
+fn reshard_under_faults(
+    cluster: &mut Cluster,
+    plan: &Plan,
+    nemesis: &mut Nemesis,
+    workloads: &[&str],
+) -> Result<()> {
+    reshards::during(cluster, plan, workloads, |cluster| nemesis.run_for(cluster, plan.duration()))
 }
 
 fn procedure(seed: u64) -> Result<()> {

@@ -104,6 +104,13 @@ mod mutations {
     }
 
     #[test]
+    fn reshard_bugs_are_found() {
+        assert_finds("reshard-pause", "--scenario=calls --fault=jitter");
+        assert_finds("reshard-drain", "--scenario=messages --fault=hold,slow-sync");
+        assert_finds("reshard-retry", "--scenario=calls --fault=kill,terminate,partition");
+    }
+
+    #[test]
     fn missing_syncs_are_found() {
         for mutation in ["log-sync", "table-sync", "manifest-sync", "directory-sync"] {
             assert_finds(mutation, "--scenario=calls --fault=blackout");

@@ -69,6 +69,9 @@ spec:
         {{- else }}
         - --insecure-http
         {{- end }}
+        {{- if .Values.nodeLabels }}
+        - --config=/etc/shardloom-labels/$(POD_NAME).toml
+        {{- end }}
       env:
         - name: POD_NAME
           valueFrom:
@@ -84,6 +87,11 @@ spec:
           valueFrom:
             fieldRef:
               fieldPath: metadata.labels['topology.kubernetes.io/zone']
+        {{- with .Values.nodeLabels }}
+        # A node reads its labels only at startup, so a change must restart the pods.
+        - name: LABELS_CHECKSUM
+          value: {{ toJson . | sha256sum | quote }}
+        {{- end }}
         {{- range $name, $value := .Values.env }}
         - name: {{ $name }}
           value: {{ $value | quote }}
@@ -142,7 +150,17 @@ spec:
           mountPath: /etc/shardloom-tls
           readOnly: true
         {{- end }}
+        {{- if .Values.nodeLabels }}
+        - name: labels
+          mountPath: /etc/shardloom-labels
+          readOnly: true
+        {{- end }}
   volumes:
+    {{- if .Values.nodeLabels }}
+    - name: labels
+      configMap:
+        name: {{ $name }}-labels
+    {{- end }}
     - name: secret
       secret:
         secretName: {{ include "shardloom.secret" . }}

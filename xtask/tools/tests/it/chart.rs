@@ -21,7 +21,8 @@ const VALUE_SETS: [&str; 2] = [
     "nodes=1,tls.secret=tls,secret.existing=mine,volume.class=fast,networkPolicy=false,env.SHARDLOOM_LOG=debug,\
      image.pullSecrets[0].name=registry,nodeSelector.disk=nvme,podAnnotations.team=core,\
      tolerations[0].operator=Exists,admissionPolicy=false,backup.url=s3://b/p,backup.secret=keys,\
-     backup.keepFor=30d,backup.caKey=ca.crt,backup.serviceAccount=backup,backup.env.AWS_REGION=eu-west-1",
+     backup.keepFor=30d,backup.caKey=ca.crt,backup.serviceAccount=backup,backup.env.AWS_REGION=eu-west-1,\
+     nodeLabels[0].ordinals={0},nodeLabels[0].labels.tenant=acme",
 ];
 /// The time that a node may take to exit after it is removed.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);

@@ -135,6 +135,7 @@ fn resume(global: &Global, client: &Client, id: u64, directory: Option<PathBuf>)
             arguments.extend(workloads.iter().map(OsString::from).chain([directory.into()]));
             parse::<ToObjects>(arguments)?.run_since(global, client, &list)
         }
+        OperationType::Reshard => bail!("operation {id} is a reshard, which ends by itself"),
         OperationType::Unknown => bail!("operation {id} requires a newer version of the shardloom CLI"),
     }
 }
@@ -160,7 +161,7 @@ fn check_directory(operation: &AdminOperation, directory: &Path) -> anyhow::Resu
         OperationType::ToObjects => {
             ConversionPlan::read(directory).is_some_and(|plan| Some(plan.token) == operation.token)
         }
-        OperationType::Backup | OperationType::Unknown => true,
+        OperationType::Backup | OperationType::Reshard | OperationType::Unknown => true,
     };
     ensure!(
         is_match,

@@ -29,11 +29,20 @@ pub(super) struct BuiltWorkload {
     pub(super) matches_source: bool,
     /// A component file, or `built-in`.
     shard_function: Option<PathBuf>,
+    /// A component file.
+    pub(super) pool_function: Option<PathBuf>,
 }
 
 impl BuiltWorkload {
     pub(super) fn new(name: String, component: PathBuf, options: DeployOptions) -> BuiltWorkload {
-        BuiltWorkload { name, component, options, matches_source: false, shard_function: None }
+        BuiltWorkload {
+            name,
+            component,
+            options,
+            matches_source: false,
+            shard_function: None,
+            pool_function: None,
+        }
     }
 
     /// Completes a result of [`Project::with_listed`] whose component is built.
@@ -45,6 +54,8 @@ impl BuiltWorkload {
     ) -> anyhow::Result<BuiltWorkload> {
         remove_unusable_grants(&mut project, &component).with_context(|| component.display().to_string())?;
         let shard_function = project.shard_function_path(directory);
+        let pool_function = project.pool_function_path(directory);
+
         let is_rebuilt = matches!(policy, BuildPolicy::Always | BuildPolicy::UnlessCurrent);
         let matches_source = is_rebuilt || is_current(directory, &project);
         let mut workload = BuiltWorkload::new(project.workload_name(), component, project.deploy);
@@ -52,7 +63,16 @@ impl BuiltWorkload {
         if let Some(path) = shard_function {
             workload.set_shard_function(&path, policy)?;
         }
+        if let Some(path) = pool_function {
+            workload.set_pool_function(&path, policy)?;
+        }
         Ok(workload)
+    }
+
+    /// Sets the pool function, and builds it if it is a project.
+    pub(super) fn set_pool_function(&mut self, path: &Path, policy: BuildPolicy) -> anyhow::Result<()> {
+        self.pool_function = Some(resolve_component(path, ProjectKind::PoolFunction, policy)?);
+        Ok(())
     }
 
     /// Sets the shard function, and builds it if it is a project.
@@ -68,7 +88,8 @@ impl BuiltWorkload {
     /// Validates the options, and returns them with placeholders for the digests.
     pub(super) fn spec(&self) -> anyhow::Result<WorkloadSpec> {
         let shard_function = self.shard_function_file().map(|_| Digest::default());
-        let spec = WorkloadSpec { shard_function, ..self.options.clone().into_spec(Digest::default())? };
+        let mut spec = WorkloadSpec { shard_function, ..self.options.clone().into_spec(Digest::default())? };
+        spec.pools.function = self.pool_function.as_ref().map(|_| Digest::default());
         spec.check_gateway_options(&self.name).map_err(|message| anyhow!(message))?;
         Ok(spec)
     }
@@ -92,6 +113,11 @@ impl BuiltWorkload {
         manifest.spec.component = upload(client, &self.component, &query)?;
         let function = self.shard_function_file().map(|file| upload(client, file, &UploadQuery::default()));
         manifest.spec.shard_function = function.transpose()?;
+        if let Some(file) = &self.pool_function {
+            manifest.spec.pools.function = Some(upload(client, file, &UploadQuery::default())?);
+            manifest.stated_defaults.insert(InheritedField::Pools);
+        }
+
         manifest.stated_defaults.extend(self.options.stated_fields());
         manifest.stated_defaults.extend(self.shard_function.as_ref().map(|_| InheritedField::ShardFunction));
         Ok(manifest)

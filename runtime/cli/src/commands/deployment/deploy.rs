@@ -72,6 +72,12 @@ pub struct Deploy {
     /// workload with state accepts a new function only if it uses object scope and no object would move.
     #[arg(long, value_name = "FILE|DIR")]
     shard_function: Option<PathBuf>,
+    /// Pool function that chooses each key's pool, as a component file or a project directory.
+    ///
+    /// It replaces `--pool-prefix`. Requires object scope.
+    #[arg(long, value_name = "FILE|DIR")]
+    pool_function: Option<PathBuf>,
+
     /// Configuration value that the handler can read. Can be repeated.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value)]
     config: Vec<(String, String)>,
@@ -148,7 +154,7 @@ impl Deploy {
         }
         let force = guard_application(&client, &workloads, self.yes)?;
         for workload in &workloads {
-            label_notice::announce(&client, &workload.name, &base.require_labels, mode)?;
+            label_notice::announce(&client, workload, &base.require_labels, mode)?;
         }
         let submission = Submission::upload(&client, &workloads, base, &self.file)?;
         let report = with_consent(self.yes, |accepted| submission.send(&client, force || accepted))?;
@@ -182,6 +188,9 @@ impl Deploy {
         if let (Some(path), Some(workload)) = (&self.shard_function, workloads.last_mut()) {
             workload.set_shard_function(path, policy).context(NOT_DEPLOYED)?;
         }
+        if let (Some(path), Some(workload)) = (&self.pool_function, workloads.last_mut()) {
+            workload.set_pool_function(path, policy).context(NOT_DEPLOYED)?;
+        }
         Ok(workloads)
     }
 
@@ -210,6 +219,9 @@ impl Deploy {
         main.apply_flags(flags)?;
         if self.shard_function.is_some() {
             main.deploy.shard_function = None;
+        }
+        if self.pool_function.is_some() {
+            main.deploy.pool_function = None;
         }
         if is_wrangler && self.no_build {
             wrangler::ensure_one_revision(&root).context(NOT_DEPLOYED)?;

@@ -11,8 +11,18 @@ use crate::output;
 /// deploy.
 const COMPONENT: &str = "component";
 /// The settings that a workload keeps unless a deploy changes them, so that their removal is deliberate.
-const INHERITED: [&str; 7] =
-    ["callers", "history", "host-only", "key-limit", "require-label", "shard-function", "state-scope"];
+const INHERITED: [&str; 10] = [
+    "callers",
+    "history",
+    "host-only",
+    "key-limit",
+    "pool",
+    "pool-function",
+    "pool-prefix",
+    "require-label",
+    "shard-function",
+    "state-scope",
+];
 
 /// Prints a deploy's notes and changed settings, if any, to standard error, because scripts read standard
 /// output.

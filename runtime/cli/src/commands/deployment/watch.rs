@@ -42,7 +42,7 @@ pub struct ProjectWatcher {
     deployed_secrets: BTreeMap<String, String>,
 }
 
-type ComponentTimes = [Option<SystemTime>; 2];
+type ComponentTimes = [Option<SystemTime>; 3];
 
 /// A failed deploy that will be retried.
 #[derive(Debug, PartialEq, Eq)]
@@ -154,7 +154,11 @@ impl ProjectWatcher {
     fn try_deploy(&mut self, client: &Client) -> anyhow::Result<()> {
         self.deploy_secrets(client)?;
         let records = BTreeMap::from_iter(self.workloads.iter().map(|workload| {
-            let files = [Some(&*workload.component), workload.shard_function_file()];
+            let files = [
+                Some(&*workload.component),
+                workload.shard_function_file(),
+                workload.pool_function.as_deref(),
+            ];
             let times = files.map(|file| file?.metadata().ok()?.modified().ok());
             (workload.name.clone(), (workload.clone(), times))
         }));
@@ -209,12 +213,14 @@ fn is_transient(error: &anyhow::Error) -> bool {
     }
 }
 
-/// Returns the source of a project and of its shard function, and a gateway's files unless they are
+/// Returns the source of a project and of its functions, and a gateway's files unless they are
 /// generated.
 fn watched_files(directory: &Path) -> Vec<SourceFile> {
     let mut watched = files(directory);
     let Ok(project) = Project::open(directory) else { return watched };
-    if let Some(path) = project.shard_function_path(directory) {
+    for path in
+        project.shard_function_path(directory).into_iter().chain(project.pool_function_path(directory))
+    {
         match path.metadata() {
             Ok(metadata) if metadata.is_file() => watched.push(SourceFile { path, metadata }),
             _ => watched.extend(files(&path)),
@@ -260,8 +266,9 @@ mod tests {
     use std::net::TcpListener;
     use std::thread::JoinHandle;
 
-    use super::*;
     use shardloom_api::Problem;
+
+    use super::*;
 
     #[test]
     fn fingerprint_ignores_build_output() {

@@ -5,11 +5,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::bail;
 use clap::Args;
+use shardloom_api::calendar::format_span;
 use shardloom_api::credentials::Credentials;
 use shardloom_api::health::READYZ;
 use shardloom_api::nodes::NodeState;
 use shardloom_api::plan::Levelling;
 use shardloom_api::status::{Canary, Formats, Health, STATUS, Status as ClusterStatus};
+use shardloom_api::text::escape_line;
+use shardloom_api::tolerance::FaultTolerance;
 
 use super::{moves, nodes};
 use crate::client::{ApiResponse, Client};
@@ -20,9 +23,6 @@ use crate::global::Global;
 use crate::progress;
 use crate::refresh::{PollResult, refresh_loop};
 use crate::terminal::LineStyle;
-use shardloom_api::calendar::format_span;
-use shardloom_api::text::escape_line;
-use shardloom_api::tolerance::FaultTolerance;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -186,6 +186,13 @@ fn format_status(status: &ClusterStatus) -> String {
         format_replicas(status),
         status.workloads,
     ));
+    for pool in status.pools.iter().filter(|_| status.pools.len() > 1) {
+        let (name, nodes) = (&pool.name, pool.nodes.len());
+        text.push_str(&format!(
+            "pool       {name}: {} of {} shards owned, on {nodes} node(s)\n",
+            pool.shards_owned, pool.shard_count
+        ));
+    }
     if let Some(FaultTolerance { node_failures, critical_zones, .. }) = &status.fault_tolerance {
         let zones = if critical_zones.is_empty() { ", or the loss of any one zone" } else { "" };
         text.push_str(&format!("tolerates  {node_failures} node failure(s){zones}\n"));

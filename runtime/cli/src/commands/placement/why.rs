@@ -7,6 +7,7 @@ use shardloom_api::Code;
 use shardloom_api::load::{KEY_SHARD, KeyShard, KeyShardQuery, LOAD, LoadQuery, ROWS_MAX};
 use shardloom_api::text::escape_line;
 use shardloom_api::why::{Reason, WHY, Why as Reasons};
+use shardloom_sharding::pools::DEFAULT_POOL;
 
 use super::top::{format_rates, visible_key};
 use crate::client::{Client, SHORT_TIMEOUT};
@@ -96,9 +97,10 @@ fn format_key_load(client: &Client, location: &KeyShard) -> Option<String> {
 
 fn format_placement(reasons: &Reasons) -> String {
     let mut text = format!(
-        "shard      {}, {}\nowner      {} since epoch {}\nweight     {}\nreplicas   {} of {} configured{}\n",
+        "shard      {}, {}\n{}owner      {} since epoch {}\nweight     {}\nreplicas   {} of {} configured{}\n",
         reasons.shard,
         reasons.state,
+        format_pool(&reasons.pool),
         node_or_none(&reasons.owner),
         reasons.epoch,
         reasons.weight,
@@ -160,6 +162,10 @@ fn format_placement(reasons: &Reasons) -> String {
         ]);
     }
     format!("{text}\n{replicas}\n{history}")
+}
+
+fn format_pool(pool: &str) -> String {
+    if pool.is_empty() || pool == DEFAULT_POOL { String::new() } else { format!("pool       {pool}\n") }
 }
 
 /// Formats the number of unreachable replicas, if there are any.

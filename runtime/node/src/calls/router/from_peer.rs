@@ -15,9 +15,7 @@ use super::{CATCH_UP_TIMEOUT, CallRouter, RouteAction, RouteStep, dispatch};
 use crate::access::Identity;
 use crate::calls::lookup::lookup_workload;
 use crate::calls::outcome::{CallResponse, to_wire};
-use crate::calls::request::Attempt;
-use crate::calls::request::{CallRequest, StreamedBodies};
-use crate::problem::{Code, Problem};
+use crate::calls::request::{Attempt, CallRequest, StreamedBodies};
 use crate::view::View;
 
 /// The format level at which peers can decode the reason for a class's rejection.
@@ -54,11 +52,12 @@ impl CallRouter {
         let hop_state = HopState { epoch: call.epoch, hops: call.hops };
         let workload = match lookup_workload(&view, &call.workload) {
             Ok(workload) if call.shard.0 < view.shard_count() => workload,
-            Ok(_) => return to_wire(Err(Problem::new(Code::BadRequest, "there is no such shard"))),
+            // This node does not know yet that the map has grown.
+            Ok(_) => return moved_reply,
             Err(problem) => return to_wire(Err(problem)),
         };
-        if workload.activation < call.activation {
-            // This node is behind, so the state that it would read may have been deleted.
+        if workload.activation < call.activation || view.is_relocated_since(&workload.name, call.activation) {
+            // One of the nodes is behind, so the state to read may have been deleted or moved.
             return moved_reply;
         }
         if call.request.http.is_some() && workload.activation != call.activation {
@@ -67,7 +66,7 @@ impl CallRouter {
         }
         // If a component picks the shard, or the workload changed in transit, check that both nodes compute
         // the same shard.
-        if workload.spec.shard_function.is_some() || workload.activation != call.activation {
+        if workload.spec.layout().components().next().is_some() || workload.activation != call.activation {
             match self.shard_for_key(&view, &workload, &call.request.key).await {
                 Ok(shard) if shard == call.shard => {}
                 // The sender used an outdated activation with a different shard function.
@@ -123,12 +122,11 @@ impl CallRouter {
     /// Waits until this node knows the epoch and the activation that the sender used.
     async fn catch_up(&self, call: &Call, deadline: Instant) -> Arc<View> {
         let is_caught_up = |view: &View| {
-            call.shard.0 >= view.shard_count()
-                || view.map.epoch(call.shard) >= call.epoch
-                    && view
-                        .workloads
-                        .get(&call.workload)
-                        .is_some_and(|workload| workload.activation >= call.activation)
+            view.map.epoch(call.shard) >= call.epoch
+                && view
+                    .workloads
+                    .get(&call.workload)
+                    .is_some_and(|workload| workload.activation >= call.activation)
         };
         let catch_up_deadline = deadline.min(Instant::now() + CATCH_UP_TIMEOUT);
         self.cluster.view_when(is_caught_up, catch_up_deadline).await

@@ -54,8 +54,7 @@ use super::records::CallRecords;
 use super::records::failed_functions::FailedFunctions;
 use super::records::failures::FailureLog;
 use super::records::version_counts::VersionCounts;
-use super::request::Attempt;
-use super::request::{CallRequest, OpenRequest, RequestIds};
+use super::request::{Attempt, CallRequest, OpenRequest, RequestIds};
 use super::slots::{ShardSlots, TaskStart};
 use super::start_guard::StartGuard;
 use super::state_handles::StateHandle;
@@ -102,7 +101,7 @@ pub struct CallRouter {
     pub start_guard: Arc<StartGuard>,
 
     // Local shards.
-    /// Created on the first call, when the cluster's shard count is known.
+    /// Created on the first call, when this node's ID is known.
     slots: OnceLock<Arc<ShardSlots>>,
     tasks: TaskTracker,
 
@@ -286,6 +285,9 @@ impl CallRouter {
             if route_state.is_deleted(&view, &workload) {
                 return Err(state_deleted_problem(&view, &workload.name));
             }
+            if route_state.is_outdated_delivery(&view, &workload) {
+                return Err(Problem::new(Code::Resharding, "these messages were sent before a reshard"));
+            }
             let current_key_from = workload.spec.http.as_ref().map(|http| &http.key_from);
             if key_from.zip(current_key_from).is_some_and(|(used, current)| used.part() != current.part()) {
                 let message = "changed its --key-from while this request was in flight: retry the request";
@@ -297,6 +299,11 @@ impl CallRouter {
                 object_key::check(&route_state.call.request.key)?;
             }
             let shard = self.cached_shard(&view, &workload, route_state).await?;
+            if view.reshard.is_some() && route_state.waits_for_reshard(&view, &workload) {
+                self.wait_for_reshard(&view, &workload, route_state).await?;
+                route_state.renew_id(&self.ids);
+                continue;
+            }
             let step = match self.next_action(&view, shard, route_state.hop_state) {
                 RouteAction::Dispatch(permit) => {
                     let slots = self.slots(&view);
@@ -372,7 +379,7 @@ impl CallRouter {
         if route_state.attempt == Attempt::Repeated && route_state.shard.is_some_and(|(_, old)| old != shard)
         {
             // Only the old shard's log knows whether the earlier attempt was executed.
-            let message = format!("a new shard function of {} moved the key", workload.name);
+            let message = format!("a new layout of {} moved the key", workload.name);
             return Err(Problem::new(Code::Resharding, message));
         }
         route_state.shard = Some((workload.activation, shard));
@@ -443,7 +450,6 @@ impl CallRouter {
             let context = TaskContext {
                 cluster: Arc::clone(&self.cluster),
                 node: view.this_node,
-                shard_count: view.shard_count(),
                 guests: Arc::clone(&self.guests),
                 metrics: Arc::clone(&self.metrics),
                 version_counts: Arc::clone(&self.version_counts),
@@ -519,6 +525,18 @@ impl RouteState {
     fn is_deleted(&mut self, view: &View, workload: &Workload) -> bool {
         let first_activation = *self.activation.get_or_insert(workload.activation);
         view.erasures.last(&workload.name) > first_activation
+    }
+
+    /// A delivery that a reshard has overtaken is a duplicate, because the reshard waited for every message.
+    fn is_outdated_delivery(&self, view: &View, workload: &Workload) -> bool {
+        matches!(self.call.operation, Operation::Deliver(_))
+            && self.activation.is_some_and(|first| view.is_relocated_since(&workload.name, first))
+    }
+
+    /// A call that may have run asks its old shard first, because only that shard's log knows the outcome.
+    fn waits_for_reshard(&self, view: &View, workload: &Workload) -> bool {
+        self.attempt == Attempt::First
+            && view.holds_for_reshard(&workload.name, &self.call.operation, is_query(workload, &self.call))
     }
 
     /// Assigns a new ID to a call that has certainly not run. A shard cannot tell whether an old ID was

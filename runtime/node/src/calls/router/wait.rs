@@ -14,7 +14,7 @@ use super::{CallRouter, RouteState};
 use crate::calls::slots::ShardSlot;
 use crate::problem::{Code, Problem};
 use crate::telemetry::metrics::Metrics;
-use crate::view::View;
+use crate::view::{View, Workload};
 
 /// The retry delay after another node rejected a call. Changes on that node are not reported to this one.
 pub(super) const REJECTED_RETRY_DELAY: Duration = Duration::from_millis(25);
@@ -52,6 +52,22 @@ impl Drop for WaitPermit<'_> {
 }
 
 impl CallRouter {
+    /// Waits until the workload's reshard has ended. The limits on calls in flight bound the queue.
+    pub(super) async fn wait_for_reshard(
+        &self,
+        view: &View,
+        workload: &Workload,
+        route_state: &RouteState,
+    ) -> Result<(), Problem> {
+        self.metrics.calls_waited.inc();
+        let has_ended = |now: &View| now.last_reshard_step > view.last_reshard_step;
+        if has_ended(&*Box::pin(self.cluster.view_when(has_ended, route_state.call.deadline)).await) {
+            return Ok(());
+        }
+        let message = format!("{} is being resharded: retry the call", workload.name);
+        Err(Problem::new(Code::Resharding, message).executed(Executed::No))
+    }
+
     /// Waits for a cluster change, for at most `pause_max`. A call's first wait only subscribes and returns
     /// immediately, because its routing decision may already be outdated.
     ///

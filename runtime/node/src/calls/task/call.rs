@@ -104,6 +104,8 @@ pub(super) struct CallContext<'a> {
     pub(super) workload: &'a Arc<Workload>,
     /// The workload's state on the shard, in the call's epoch.
     pub(super) handle: &'a Arc<StateHandle>,
+    /// The last control log entry that this node had applied when the call started.
+    pub(super) applied: u64,
     pub(super) parts: CallParts,
     /// Set if the call runs a message or a timer, whose method and trace are not in `input`.
     pub(super) stored: OnceLock<StoredCallRecord>,

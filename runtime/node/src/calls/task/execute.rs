@@ -68,7 +68,8 @@ impl ShardTask {
             Err(denied) => return cx.reject(denied.into()),
         };
         let move_delay = cx.delay_moves();
-        if move_delay.is_err() || cx.must_wait_for_flush() {
+        let is_held = cluster.holds_for_reshard(&cx.workload.name, &input.operation, cx.call.query.is_some());
+        if move_delay.is_err() || is_held || cx.must_wait_for_flush() {
             return CallCompletion::without_writes(CallOutcome::NotRun, Position(0));
         }
         if input.operation.is_rate_limited()

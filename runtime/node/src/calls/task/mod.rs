@@ -68,9 +68,8 @@ use shardloom_threads::stages;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::task::TaskTracker;
 
-pub use self::call::FROM_HEADER;
-pub use self::call::QueuedCall;
 use self::call::{CallContext, CallParts, StoredCallRecord};
+pub use self::call::{FROM_HEADER, QueuedCall};
 use self::commit_latency::CommitLatency;
 pub use self::erasure::ROWS_DELETED_HEADER;
 use self::failure_report::FailureContext;
@@ -112,8 +111,6 @@ pub struct TaskContext {
     pub cluster: Arc<ClusterClient>,
     /// This node's ID, as reported to guests.
     pub node: NodeId,
-    /// The number of shards, as reported to guests.
-    pub shard_count: u32,
     pub guests: Arc<GuestRuntime>,
     pub metrics: Arc<Metrics>,
     pub version_counts: Arc<VersionCounts>,
@@ -342,8 +339,16 @@ impl ShardTask {
         let recorder = CallRecorder::new(&self.context.records, &workload, &input.request, &input.operation);
         let mut tracker = self.track_call(&workload, recorder, started_at);
         let (parts, stored) = (CallParts::default(), OnceLock::new());
-        let cx =
-            CallContext { services, call: &call, input, workload: &workload, handle: &handle, parts, stored };
+        let cx = CallContext {
+            services,
+            call: &call,
+            input,
+            workload: &workload,
+            handle: &handle,
+            applied: view.applied,
+            parts,
+            stored,
+        };
         let mut gate = std::mem::take(&mut self.gate);
         let (mut cpu, damaged_reads) = (Duration::ZERO, handle.state.damaged_reads());
         let (mut completion, mut released_count) =
@@ -446,7 +451,10 @@ impl ShardTask {
             None if call.attempt == Attempt::First => Err(CallOutcome::NotRun),
             // The log may have the call's reply. Otherwise its writes will be rejected.
             None => Ok(Arc::clone(&call.workload)),
-            Some(current) if !current.spec.placement().is_compatible_with(call.workload.spec.placement()) => {
+            Some(current)
+                if !current.spec.placement().is_compatible_with(call.workload.spec.placement())
+                    || view.is_relocated_since(&current.name, call.workload.activation) =>
+            {
                 Err(CallOutcome::NotRun)
             }
             Some(current) => Some(current.on_shard(self.shard))

@@ -11,14 +11,14 @@ use shardloom_api::calendar::now_unix_ms;
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::SetMovable;
 use shardloom_objects::inbox;
-use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::LayoutRef;
 use shardloom_protocol::operation::Operation;
 use shardloom_protocol::placement::KeyPlacement;
 use tokio::time::{Instant, timeout_at};
 
 use super::call::CallContext;
 use crate::access::{ClusterAction, Identity, check_access};
-use crate::calls::lookup::shard_by_function;
+use crate::calls::lookup::shard_by_layout;
 use crate::cluster::state::ShardWriteError;
 use crate::view::View;
 
@@ -51,7 +51,7 @@ impl CallContext<'_> {
         let (name, routed) = (&self.call.workload.name, self.call.workload.spec.placement());
         let current = self.placement(view).ok_or(ShardWriteError::NotServed)?;
         let is_reachable = current.is_compatible_with(routed)
-            || current.is_comparable_with(routed) && self.is_placed_here(view, current.shard_function).await;
+            || current.is_comparable_with(routed) && self.is_placed_here(view, current.layout).await;
         if !is_reachable {
             return Err(ShardWriteError::NotServed);
         }
@@ -65,7 +65,7 @@ impl CallContext<'_> {
     /// Returns whether a new shard function is being compared that also maps the call's keys to this shard.
     async fn is_kept_by_lock(&self, view: &View) -> bool {
         let Some(lock) = view.function_locks.get(&self.call.workload.name) else { return false };
-        now_unix_ms() < lock.until && self.is_placed_here(view, lock.candidate).await
+        now_unix_ms() < lock.until && self.is_placed_here(view, lock.layout()).await
     }
 
     /// Returns whether a decision to write that was made with `checked` is still valid in `now`.
@@ -82,15 +82,15 @@ impl CallContext<'_> {
         view.workloads.get(&self.call.workload.name).map(|workload| workload.spec.placement())
     }
 
-    /// Returns whether `function` maps all keys for which the call writes to the call's shard.
-    async fn is_placed_here(&self, view: &View, function: Option<Digest>) -> bool {
+    /// Returns whether `layout` maps all keys for which the call writes to the call's shard.
+    async fn is_placed_here(&self, view: &View, layout: LayoutRef<'_>) -> bool {
         let keys = match &self.input.operation {
             // An undecodable delivery is rejected before it writes.
             Operation::Deliver(delivery) => inbox::destination_keys(delivery).unwrap_or_default(),
             _ => [self.key().to_owned()].into(),
         };
         for key in keys {
-            let shard = shard_by_function(&self.services.guests, view, function.as_ref(), &key).await;
+            let shard = shard_by_layout(&self.services.guests, view, layout, &key).await;
             if shard != Ok(self.handle.shard) {
                 return false;
             }

@@ -1,9 +1,9 @@
 //! Derives a call's outcome from its guest's result and the result of its write.
 
-use serde::Serialize;
 use std::time::Duration;
 
 use bytes::Bytes;
+use serde::Serialize;
 use shardloom_host::StateError;
 use shardloom_protocol::call::{Executed, GuestReply, ReplySource};
 use shardloom_sharding::ids::Position;
@@ -151,8 +151,14 @@ impl CallContext<'_> {
         &self,
         write_result: Result<LogEffect, ShardWriteError>,
     ) -> Result<LogEffect, ShardWriteError> {
-        if self.call.is_deleted(&self.services.cluster.view()) {
+        let view = self.services.cluster.view();
+        if self.call.is_deleted(&view) {
             Err(ShardWriteError::Deleted)
+        } else if write_result == Ok(LogEffect::Unchanged)
+            && view.is_relocated_since(&self.workload.name, self.workload.activation)
+        {
+            // The rows that the call has read may have been removed. One that has written was copied.
+            Err(ShardWriteError::NotServed)
         } else {
             write_result
         }

@@ -14,7 +14,7 @@ use shardloom_protocol::call::{GuestFailure, GuestReply, GuestRequest};
 use shardloom_protocol::operation::Operation;
 use shardloom_protocol::trailers;
 use shardloom_protocol::workload::StateScope;
-use shardloom_sharding::ids::{Epoch, Position};
+use shardloom_sharding::ids::{Epoch, Position, ShardId};
 use shardloom_sharding::protocol::messages::ShardEpoch;
 use tokio::sync::Notify;
 
@@ -361,10 +361,13 @@ impl ShardTask {
 
     fn create_setting(&self, workload: &Workload, handle: &StateHandle) -> Result<InstanceContext, Problem> {
         let (spec, context, guests) = (&workload.spec, &self.context, &self.context.guests);
+        let view = context.cluster.view();
+        let no_pool = || Problem::new(Code::Internal, format!("shard {} is in no pool", self.shard));
+        let (pool_name, pool) = view.pools.of_shard(self.shard).ok_or_else(no_pool)?;
         Ok(InstanceContext {
             info: InstanceInfo {
-                shard: self.shard,
-                shard_count: context.shard_count,
+                shard: ShardId(pool.index_of(self.shard).ok_or_else(no_pool)?),
+                shard_count: spec.pools.shard_count(pool_name, pool),
                 epoch: handle.epoch,
                 node: context.node,
                 workload: Arc::from(workload.name.as_str()),

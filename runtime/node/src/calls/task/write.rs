@@ -6,8 +6,9 @@ use shardloom_host::{StateError, StateView, Write};
 use shardloom_objects::expiry::parse_ttl_row;
 use shardloom_objects::expiry_index::with_expiry;
 use shardloom_objects::feed::{FeedChange, FeedUpdate};
+use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::messages::{SentMessage, decode};
-use shardloom_objects::outbox::staged_message;
+use shardloom_objects::outbox::{parked_row, staged_message};
 use shardloom_objects::parts::{UNSPLIT_BYTES_MAX, fit, is_value};
 use shardloom_objects::replies::IdempotentCall;
 use shardloom_objects::timers::with_timer_index;
@@ -224,7 +225,7 @@ impl CallContext<'_> {
         // Other batches only stage or clean up rows that no read returns.
         let obeys_fence = reply.is_some() && self.call.query.is_none() && self.input.operation.obeys_fence();
         let is_fenced = |view: &View| obeys_fence && view.fences.covers(&self.call.workload.name);
-        let batch = WriteBatch { request, workload, changes, reply, idempotency: None };
+        let mut batch = WriteBatch { request, workload, changes, reply, idempotency: None };
         let (view_changes, mut exclusive) = (self.services.cluster.changed(), None);
         loop {
             // Read the change count first, so that the view is at least as new.
@@ -236,6 +237,10 @@ impl CallContext<'_> {
             if is_fenced(&view) {
                 return Err(ShardWriteError::Fenced);
             }
+            if !self.handle.may_write(&view) {
+                return Err(ShardWriteError::NotServed);
+            }
+            self.park_messages(&mut batch.changes, &view)?;
             check_large_rows(view.format_level, || batch.large_rows_bytes() > 0)
                 .map_err(ShardWriteError::TooLarge)?;
             // Boxed because the slow path is rare.
@@ -244,13 +249,16 @@ impl CallContext<'_> {
             }
             // If anything has changed, check again at the moment the write becomes visible. A deploy that
             // asks this node whether the workload has state then either sees the write, or is seen here.
-            // So does a fence that waits for this node's writes.
+            // So do a fence and a reshard that wait for this node's writes.
             let is_allowed = || {
                 if *view_changes.borrow() == change_count {
                     return true;
                 }
                 let now = self.services.cluster.view();
-                self.has_same_placement(&view, &now) && !is_fenced(&now)
+                self.has_same_placement(&view, &now)
+                    && !is_fenced(&now)
+                    && self.handle.may_write(&now)
+                    && now.last_reshard_step == view.last_reshard_step
             };
             // A query that is registered after this check reads after the batch.
             let must_wait = || {
@@ -281,6 +289,23 @@ impl CallContext<'_> {
                 }
             }
         }
+    }
+
+    /// Parks the messages whose channel may be that of an old layout, and those that would overtake them.
+    fn park_messages(&self, changes: &mut [Change], view: &View) -> Result<(), StateError> {
+        for change in
+            changes.iter_mut().filter(|change| change.key.first() == Some(&OUTBOX) && change.value.is_some())
+        {
+            let Some((channel, parked_row)) = parked_row(&change.key) else { continue };
+            if view.last_reshard_step > self.applied
+                || view.reshard_of(channel.workload).is_some()
+                || self.handle.has_parked(channel.workload)?
+            {
+                self.handle.record_parked();
+                change.key = parked_row;
+            }
+        }
+        Ok(())
     }
 
     /// Waits until no query of the call's object is running.

@@ -23,6 +23,7 @@ pub mod object_location;
 pub mod operations;
 pub mod peer_client;
 pub mod plans;
+pub mod pools;
 pub mod repair;
 pub mod restore;
 pub mod secrets;

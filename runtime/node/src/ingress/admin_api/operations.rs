@@ -125,6 +125,7 @@ pub fn summarize(operation: &control::AdminOperation) -> OperationSummary {
         OperationKind::Backup { .. } => OperationType::Backup,
         OperationKind::Restore { .. } => OperationType::Restore,
         OperationKind::ToObjects(_) => OperationType::ToObjects,
+        OperationKind::Reshard(_) => OperationType::Reshard,
     };
     let workloads = operation.kind.workloads().into_iter().map(str::to_owned).collect();
     OperationSummary { id: operation.id, kind, workloads }

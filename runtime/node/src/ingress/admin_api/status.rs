@@ -100,7 +100,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         shards.served += u32::from(state == ShardState::Served);
         shards.unavailable += u32::from(state == ShardState::Unavailable);
         let intact_replicas = view.map.replicas(shard).len() - damaged.count(shard);
-        shards.under_replicated += u32::from(intact_replicas < view.replicas as usize);
+        shards.under_replicated += u32::from(intact_replicas < view.replicas_of(shard) as usize);
     }
     let (health, health_warnings) =
         health::check(&view, &responders, &assessment, &damaged, shards, clock::now());
@@ -118,6 +118,7 @@ pub async fn status(server: Arc<NodeServer>, request: AdminRequest) -> Result<St
         answered_by: Some(view.this_node.to_string()),
         formats: Some(builds::format_status(&view, &builds)),
         shard_count: view.shard_count(),
+        pools: super::pools::rows(&view),
         replicas: view.replicas,
         replicas_possible: Some(view.replicas_possible),
         fault_tolerance: Some(FaultTolerance::from(&assessment.tolerance)),
@@ -263,6 +264,7 @@ async fn shard_rows(server: &NodeServer, view: &View) -> Vec<Shard> {
         |shard: ShardId| view.weights.as_ref().and_then(|weights| weights.get(shard.index())).copied();
     let row = |shard: ShardId| Shard {
         shard: shard.0,
+        pool: view.pool_name(shard).to_owned(),
         owner: view.map.owner(shard).map(format_node_id),
         replicas: format_node_ids(view.map.replicas(shard).map(|replica| replica.node)),
         epoch: view.map.epoch(shard).0,

@@ -54,7 +54,8 @@ pub async fn why(server: Arc<NodeServer>, request: AdminRequest) -> Result<Why, 
         owner: view.map.owner(shard).map(format_node_id),
         epoch: view.map.epoch(shard).0,
         weight: weight(&view, shard),
-        replicas_wanted: view.replicas,
+        pool: view.pool_name(shard).to_owned(),
+        replicas_wanted: view.replicas_of(shard),
         replicas: replicas.iter().map(|node| replica_row(&view, shard, *node)).collect(),
         live_nodes: format_node_ids(view.live_nodes()),
         pending: explanation
@@ -131,7 +132,7 @@ fn to_api_reason(reason: &ChangeReason) -> api::Reason {
             (ShardReason::Quarantined, Some(node), format!("node {node} was quarantined"))
         }
         ChangeReason::LabelMissing(node) => {
-            let text = format!("node {node} lacked a label that a workload requires");
+            let text = format!("node {node} lacked a label that the pool or a workload requires");
             (ShardReason::LabelMissing, Some(node), text)
         }
         ChangeReason::ComponentMissing(node) => {

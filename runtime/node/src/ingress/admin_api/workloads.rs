@@ -58,14 +58,14 @@ pub async fn show(server: Arc<NodeServer>, request: AdminRequest) -> Result<Work
             workload,
             retained_version,
             stats.counts.get(&retained_version.version),
-            view.shard_count(),
+            view.shards_of(&workload.name).len() as u32,
         )
     };
     Ok(WorkloadDetails {
         workload: summary,
         counted_since: CountedSince::new(workload.activation, server.entry_time(workload.activation)),
         not_counted_on: format_node_ids(stats.missing),
-        shard_count: view.shard_count(),
+        shard_count: view.shards_of(&workload.name).len() as u32,
         versions: workload.retained.iter().map(version).collect(),
     })
 }

@@ -18,7 +18,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::request::request_large;
 use crate::calls::follow_up::subscriptions::{NOTIFICATION_OVERHEAD_BYTES, PendingNotification};
+use crate::calls::lookup::shard_of;
 use crate::server::NodeServer;
+use crate::view::View;
 
 /// Maximum size of the notifications queued for one node, and of one response, unless a single item is
 /// larger. Either fits into one peer message. A node that misses some fetches them.
@@ -131,6 +133,13 @@ async fn send(
     node
 }
 
+/// A subscriber learns of a reshard later than the owner. The old shard would report a gap in the feed.
+async fn is_on_shard(server: &NodeServer, view: &View, object: &ObjectName, shard: ShardId) -> bool {
+    let Some(workload) = view.workloads.get(&object.workload) else { return false };
+    !view.is_relocated_since(&workload.name, 0)
+        || shard_of(&server.guests, view, workload, &object.key).await == Ok(shard)
+}
+
 /// Returns the events after each cursor, for the shards that this node serves, and registers `node` for their
 /// future notifications.
 pub async fn events_after(
@@ -142,13 +151,17 @@ pub async fn events_after(
     for (count, FeedSubscription { object, shard, place: cursor }) in (1..).zip(cursors) {
         let should_read = bytes < BYTES_MAX
             && shard.0 < view.shard_count()
-            && view.workloads.contains_key(&object.workload);
+            && is_on_shard(server, &view, &object, shard).await;
         let handle = should_read.then(|| server.router.state_handle(shard, &object.workload)).flatten();
         feed_reads.push(handle.and_then(|handle| {
             // Register before reading, so that a batch logged in between reaches the node one way or the
             // other.
             server.router.follow_up.subscriptions.subscribe(object.clone(), node);
             let catch_up = feed::read_backlog(AllRules, &*handle.view, &object.key, cursor).ok()?;
+            let activation = view.workloads.get(&object.workload)?.activation;
+            if server.cluster.view().is_relocated_since(&object.workload, activation) {
+                return None;
+            }
             if let FeedBacklog::All(calls) | FeedBacklog::Some(calls) = &catch_up {
                 let is_first = bytes == 0;
                 bytes += calls.iter().map(PublishedEntries::bytes).sum::<usize>();

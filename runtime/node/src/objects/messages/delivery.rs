@@ -50,10 +50,13 @@ pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<Deliver
         if view.restores.holds(from) || view.restores.holds(to) {
             return Err(BlockReason::Restoring);
         }
+        if view.reshard_of(to).is_some() && !outbox::has_receiving_shard(channel.shard) {
+            return Err(BlockReason::Resharding);
+        }
         let void =
             message_batch.drop_obsolete(|origin, known| view.is_deleted_since(from, to, origin, known));
         if !void.is_empty() {
-            return write(server, &handle, &channel.from, |_| Ok(void))
+            return write(server, &handle, &channel.from, |_| Ok(void), |_| true)
                 .await
                 .map(|()| DeliveryProgress::Delivered);
         }
@@ -62,14 +65,16 @@ pub async fn deliver(server: &NodeServer, channel: &ChannelId) -> Result<Deliver
         let shards = destination_shards(server, &view, channel, &message_batch, &mut unroutable).await?;
         if shards.iter().any(|shard| *shard != channel.shard) {
             let reroute = |naming| message_batch.reroute(AllRules, &shards, naming, view.applied);
-            return write(server, &handle, &channel.from, reroute)
+            // A reshard that has begun since may have found no message on the new channel.
+            let is_current = |now: &View| now.last_reshard_step == view.last_reshard_step;
+            return write(server, &handle, &channel.from, reroute, is_current)
                 .await
                 .map(|()| DeliveryProgress::Delivered);
         }
         if channel.shard != UNROUTABLE {
             send(server, &view, channel, &message_batch).await?;
             let (writes, progress) = message_batch.confirm(own_origin, is_backup_running(server))?;
-            return write(server, &handle, &channel.from, |_| Ok(writes)).await.map(|()| progress);
+            return write(server, &handle, &channel.from, |_| Ok(writes), |_| true).await.map(|()| progress);
         }
         next = message_batch.next_batch(&*handle.view)?;
     }
@@ -94,7 +99,7 @@ pub async fn release(server: &NodeServer, location: &WorkloadShard) -> Result<()
         if removals.is_empty() {
             return Ok(());
         }
-        write(server, &handle, location, |_| Ok(removals)).await?;
+        write(server, &handle, location, |_| Ok(removals), |_| true).await?;
     }
 }
 
@@ -197,6 +202,7 @@ async fn write(
     handle: &StateHandle,
     location: &WorkloadShard,
     writes: impl FnOnce(MessageNamer) -> Result<Vec<Write>, StateError>,
+    condition: impl Fn(&View) -> bool + Send + Sync,
 ) -> Result<(), BlockReason> {
     let mut shared_rows = handle.lock_shared_rows().await;
     let writes = writes(handle.message_naming(&server.cluster.view()))?;
@@ -204,7 +210,7 @@ async fn write(
     let delta: isize = outbox_writes.map(|write| if write.value.is_some() { 1 } else { -1 }).sum();
     let undelivered = shared_rows.undelivered(&*handle.view)?;
     let batch = batch(&handle.namespace, to_changes(writes));
-    handle.state.write(&batch).await.map_err(not_written)?;
+    handle.write_if(&batch, condition).await.map_err(not_written)?;
     *undelivered = undelivered.saturating_add_signed(delta);
     server.router.follow_up.deliveries.observe_changes(location.shard, &location.workload, &batch.changes);
     Ok(())

@@ -48,7 +48,7 @@ struct DeploymentSnapshot {
     /// Each workload, with the index of the log entry that activated its version.
     workloads: BTreeMap<String, u64>,
     erasures: Arc<Erasures>,
-    /// The last restore that has finished.
+    /// The last restore that has finished, or the last start or end of a reshard.
     restored: u64,
     is_restoring: bool,
 }
@@ -109,13 +109,13 @@ impl MessageDispatcher<'_> {
                 .map(|(name, workload)| (name.clone(), workload.activation))
                 .collect(),
             erasures: Arc::clone(&view.erasures),
-            restored: view.restores.last_ended(),
+            restored: view.restores.last_ended().max(view.last_reshard_step),
             is_restoring: view.restores.under_way.is_some(),
         };
         if snapshot.restored != self.deployed.restored
             || !snapshot.workloads.keys().eq(self.deployed.workloads.keys())
         {
-            // A restore adds messages that no call on this node has sent.
+            // A restore or a reshard adds messages that no call on this node has sent.
             self.shards.close_all();
         }
         if snapshot != self.deployed {

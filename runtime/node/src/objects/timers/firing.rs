@@ -45,7 +45,7 @@ struct TimerDriver<'a> {
     shards: OwnedShards,
     /// The opened workloads, and whether each is paused.
     workloads: BTreeMap<String, bool>,
-    /// The last finished restore, and how often cluster time has been set back. A change in either
+    /// The last restore or reshard, and how often cluster time has been set back. A change in either
     /// invalidates what is known about the rows.
     history: (u64, u64),
     /// Whether a shard or workload may still need to be opened.
@@ -112,7 +112,10 @@ impl TimerDriver<'_> {
 
     /// Opens newly served shards and redeployed workloads.
     fn apply_view(&mut self, view: &View) {
-        let history = (view.restores.last_ended(), self.server.router.time.times_set_back());
+        let history = (
+            view.restores.last_ended().max(view.last_reshard_step),
+            self.server.router.time.times_set_back(),
+        );
         if std::mem::replace(&mut self.history, history) != history {
             self.shards.close_all();
         } else if !self.needs_open {
@@ -230,7 +233,7 @@ impl TimerDriver<'_> {
         }
         let may_run = !is_held && !view.is_local_disk_full();
         let page = page.ok().filter(|page| may_run || page.firing.is_empty());
-        if page.is_none() {
+        if page.is_none() && view.reshard_of(&workload.name).is_none() {
             self.fire_restore_timer(location, &rows);
         }
         page

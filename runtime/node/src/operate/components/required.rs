@@ -2,6 +2,7 @@
 //! that joins later can fetch them from this one.
 
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::LayoutRef;
 use shardloom_protocol::peer::ComponentRole;
 
 use crate::operate::weigh::built_in;
@@ -25,12 +26,18 @@ pub(crate) enum ComponentUsage {
     Retained,
 }
 
+fn functions(layout: LayoutRef<'_>) -> impl Iterator<Item = (Digest, ComponentRole)> + use<> {
+    let shard_function = layout.shard_function.map(|function| (function, ComponentRole::ShardFunction));
+    shard_function
+        .into_iter()
+        .chain(layout.pools.function.map(|function| (function, ComponentRole::PoolFunction)))
+}
+
 /// Returns the components that calls to a workload need.
 pub(crate) fn running_components(workload: &Workload) -> impl Iterator<Item = (Digest, ComponentRole)> {
     let canary = workload.canary.as_ref().map(|canary| &canary.workload.spec);
     [&workload.spec].into_iter().chain(canary).flat_map(|spec| {
-        let function = spec.shard_function.map(|function| (function, ComponentRole::ShardFunction));
-        [(spec.component, ComponentRole::Handler)].into_iter().chain(function)
+        [(spec.component, ComponentRole::Handler)].into_iter().chain(functions(spec.layout()))
     })
 }
 
@@ -54,14 +61,16 @@ pub(crate) fn required_components(view: &View) -> Vec<RequiredComponent> {
             };
             let requirement = |component, role| RequiredComponent { component, role, usage };
             components.push(requirement(saved.spec.component, ComponentRole::Handler));
-            let function = saved.spec.shard_function;
-            components.extend(function.map(|function| requirement(function, ComponentRole::ShardFunction)));
+            components
+                .extend(functions(saved.spec.layout()).map(|(function, role)| requirement(function, role)));
         }
     }
-    // Writes evaluate the new function of a locked workload.
-    let candidates = view.function_locks.values().filter_map(|lock| lock.candidate);
-    let (role, usage) = (ComponentRole::ShardFunction, ComponentUsage::Standby);
-    components.extend(candidates.map(|component| RequiredComponent { component, role, usage }));
+    // Writes evaluate the new layout of a locked workload, and a reshard its own.
+    let locked = view.function_locks.values().map(|lock| lock.layout());
+    let candidates =
+        locked.chain(view.reshard.iter().map(|reshard| reshard.layout.as_ref())).flat_map(functions);
+    let usage = ComponentUsage::Standby;
+    components.extend(candidates.map(|(component, role)| RequiredComponent { component, role, usage }));
     let weigher = view.weigher.as_ref().map(|weigher| weigher.component);
     // A built-in weigher has no component to fetch.
     let weigher = weigher.filter(|component| built_in::find(component).is_none());

@@ -53,7 +53,12 @@ pub async fn remove(server: &NodeServer, retention_min: Duration) {
 /// Returns the digests of running components, of rollback targets, and of the shard functions that place the
 /// state of undeployed workloads.
 fn referenced_digests(view: &View) -> BTreeSet<Digest> {
-    let undeployed_digests = view.undeployed_shard_functions.values().flatten().copied();
+    let undeployed_digests = view
+        .undeployed_shard_functions
+        .values()
+        .flatten()
+        .copied()
+        .chain(view.undeployed_pools.values().filter_map(|pools| pools.function));
     let deployed_digests = required_components(view).into_iter().map(|required| required.component);
     undeployed_digests.chain(deployed_digests).collect()
 }

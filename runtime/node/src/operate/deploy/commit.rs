@@ -8,14 +8,14 @@ use std::time::Duration;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_control::operations::{ChangeVersion, SetMovable};
 use shardloom_control::{ControlCommand, ReplaceFunction, TokenRole, VersionChange};
-use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::{DEFAULT_POOLS, LayoutRef};
 use shardloom_protocol::placement::{ComparisonRequest, MovedKey};
 use shardloom_protocol::workload::WorkloadSpec;
 use tokio::time::Instant;
 
 use super::{comparison, sample_keys};
 use crate::access::AuthorizedAction;
-use crate::calls::lookup::shard_by_function;
+use crate::calls::lookup::shard_by_layout;
 use crate::cluster::control_log::AppliedEntry;
 use crate::operate::state::usage;
 use crate::problem::{Code, Problem};
@@ -168,25 +168,32 @@ impl Attempt<'_> {
                 }
             }
         }
-        self.compare_functions(name, spec.shard_function, change).await
+        self.compare_layouts(name, spec.layout(), change).await
     }
 
-    /// Locks the workload, and checks that the function `candidate` moves no object.
-    async fn compare_functions(
+    /// Locks the workload, and checks that the layout `candidate` moves no object.
+    async fn compare_layouts(
         &mut self,
         name: &str,
-        candidate: Option<Digest>,
+        candidate: LayoutRef<'_>,
         change: &ControlCommand,
     ) -> Result<ControlCommand, Problem> {
         let Attempt { server, authorization, deadline, until, .. } = *self;
-        let lock = ReplaceFunction::Lock { name: name.to_owned(), candidate, until };
+        let lock = ReplaceFunction::lock(name.to_owned(), candidate.to_layout(), until);
         let lock = server.cluster.write(authorization, lock.into()).await?.index;
         self.locks.push((name.to_owned(), lock));
         let view = server.cluster.view_when(|view| view.applied >= lock, deadline).await;
-        let current = usage::current_placement(&view, name).and_then(|placement| placement.shard_function);
-        let request =
-            ComparisonRequest { workload: name.to_owned(), current, candidate, lock, shards: Vec::new() };
-        let notes = check_objects(server, authorization, &request, change, deadline).await?;
+        let built_in = LayoutRef { shard_function: None, pools: &DEFAULT_POOLS };
+        let current = usage::current_placement(&view, name).map_or(built_in, |placement| placement.layout);
+        let request = ComparisonRequest {
+            workload: name.to_owned(),
+            current: current.shard_function,
+            candidate: candidate.shard_function,
+            lock,
+            shards: Vec::new(),
+        };
+        let notes =
+            check_objects(server, authorization, &request, (current, candidate), change, deadline).await?;
         self.notes.insert(name.to_owned(), notes);
         Ok(ReplaceFunction::Commit { lock, change: Box::new(change.clone()) }.into())
     }
@@ -212,15 +219,17 @@ async fn check_objects(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     request: &ComparisonRequest,
+    (current, candidate): (LayoutRef<'_>, LayoutRef<'_>),
     change: &ControlCommand,
     deadline: Instant,
 ) -> Result<Vec<String>, Problem> {
     let (name, report) = (&request.workload, comparison::compare(server, request, deadline).await?);
+    let subject = if current.pools == candidate.pools { "shard function" } else { "layout" };
     if let Some(moved) = &report.moved {
-        return Err(rejection(name, &describe_move(moved, authorization.role()), change));
+        return Err(rejection(name, subject, &describe_move(moved, authorization.role()), change));
     }
     let mut notes = vec![format!(
-        "the new shard function places all {} object(s) of {name} as before, and now applies to all versions",
+        "the new {subject} places all {} object(s) of {name} as before, and now applies to all versions",
         report.objects
     )];
     if report.hashed_keys > 0 {
@@ -228,12 +237,11 @@ async fn check_objects(
             "{} key(s) have no state except idempotency records, which store only a hash of the key",
             report.hashed_keys
         );
-        if let Some(key) = first_disagreement(server, request).await {
+        if let Some(key) = first_disagreement(server, current, candidate).await {
             let detail = format!(
-                "the new shard function of {name} may move keys that cannot be checked: {hashed_keys}, and \
-                 the two functions disagree on the sample key {key:?}. Nothing was changed. Deploy again \
-                 when the records have expired. Or run `shardloom fence {name}` and `shardloom backup \
-                 DIR`, then `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
+                "the new {subject} of {name} may move keys that cannot be checked: {hashed_keys}, and the old one \
+                 disagrees with it on the sample key {key:?}. Nothing was changed. Deploy again when the records \
+                 have expired, or move them with `shardloom reshard`"
             );
             return Err(Problem::new(Code::Refused, detail));
         }
@@ -246,11 +254,16 @@ async fn check_objects(
 }
 
 /// Returns a sample key for which the two functions return different results. A rebuild has none.
-async fn first_disagreement(server: &NodeServer, request: &ComparisonRequest) -> Option<String> {
+async fn first_disagreement(
+    server: &NodeServer,
+    current: LayoutRef<'_>,
+    candidate: LayoutRef<'_>,
+) -> Option<String> {
     let view = server.cluster.view();
-    for key in sample_keys::keys(&request.candidate.unwrap_or_default()) {
-        let current = shard_by_function(&server.guests, &view, request.current.as_ref(), &key).await;
-        let candidate = shard_by_function(&server.guests, &view, request.candidate.as_ref(), &key).await;
+    let prefixes = current.pools.prefixes.keys().chain(candidate.pools.prefixes.keys()).cloned();
+    for key in sample_keys::keys(&candidate.shard_function.unwrap_or_default()).into_iter().chain(prefixes) {
+        let current = shard_by_layout(&server.guests, &view, current, &key).await;
+        let candidate = shard_by_layout(&server.guests, &view, candidate, &key).await;
         if current.ok() != candidate.ok() {
             return Some(key);
         }
@@ -271,21 +284,20 @@ fn describe_move(MovedKey { key, from, to }: &MovedKey, role: TokenRole) -> Stri
     }
 }
 
-fn rejection(name: &str, reason: &str, change: &ControlCommand) -> Problem {
+fn rejection(name: &str, subject: &str, reason: &str, change: &ControlCommand) -> Problem {
     if let ControlCommand::ChangeVersion(ChangeVersion { change: VersionChange::RollBack { .. }, .. }) =
         change
     {
         let detail = format!(
-            "that version of {name} has another shard function, which {reason}. Nothing was changed. To run \
-             its code with the current function, deploy its component again"
+            "that version of {name} has another {subject}, which {reason}. Nothing was changed. To run \
+             its code with the current one, deploy its component again"
         );
         return Problem::new(Code::Refused, detail);
     }
     let detail = format!(
-        "the new shard function of {name} {reason}. Nothing was changed. To keep the current function, \
-         deploy without --shard-function and without shard_function in shardloom.toml. To count the objects that would move, run `shardloom shard-function try FILE \
-         --workload {name}`. To move them, run `shardloom fence {name}` and `shardloom backup DIR`, then \
-         `shardloom restore DIR --workload {name} --shard-function {name}=FILE`"
+        "the new {subject} of {name} {reason}. Nothing was changed. To move the objects, run `shardloom reshard` \
+         with the same project or options, and then deploy again. Add --dry-run to count them first. To keep the \
+         current {subject}, remove the change from the options or from shardloom.toml"
     );
     Problem::new(Code::Refused, detail)
 }

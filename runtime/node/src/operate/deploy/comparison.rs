@@ -1,4 +1,4 @@
-//! Runs a new shard function on all [stored keys](shardloom_objects::stored_keys) of a locked workload. Each
+//! Runs a new layout on all [stored keys](shardloom_objects::stored_keys) of a locked workload. Each
 //! owner reads its own shards, while calls continue.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,18 +6,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use shardloom_host::{ShardFunction, StateError};
+use shardloom_host::{LoadedLayout, StateError};
 use shardloom_objects::stored_keys::{KeyScan, StoredKey};
+use shardloom_protocol::layout::{LayoutRef, PoolLayout};
 use shardloom_protocol::peer::rpc;
 use shardloom_protocol::placement::{ComparisonReport, ComparisonRequest, MovedKey};
 use shardloom_sharding::ids::{NodeId, ShardId};
-use shardloom_sharding::key::shard_of_str;
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::calls::lookup::shard_by_function;
+use crate::calls::lookup::shard_by_layout;
 use crate::cluster::workload_state::WorkloadState;
-use crate::operate::state::usage::format_shards;
+use crate::operate::state::usage::{current_placement, format_shards};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::view::View;
@@ -123,11 +123,14 @@ pub async fn compare_local(
     if !is_locked(&view) {
         return Err(format!("node {} is behind the Raft log", view.this_node));
     }
-    let candidate = match &request.candidate {
-        Some(digest) => Some(server.guests.shard_function(digest).await.map_err(|error| error.to_string())?),
-        None => None,
+    // Without the lock, the change is rejected whatever the result.
+    let lock = view.function_locks.get(&request.workload).filter(|lock| lock.index == request.lock);
+    let (Some(lock), Some(current)) = (lock, current_placement(&view, &request.workload)) else {
+        return Ok(ComparisonReport { shards: request.shards.clone(), ..ComparisonReport::default() });
     };
-    let comparison = LocalComparison { server, view: &view, request, candidate };
+    let candidate = server.guests.load_layout(lock.layout()).await.map_err(|error| error.to_string())?;
+    let (current, candidate) = (current.layout, Arc::new((candidate, lock.pools.clone())));
+    let comparison = LocalComparison { server, view: &view, request, current, candidate };
     let mut total = ComparisonReport::default();
     for shard in &request.shards {
         match comparison.compare_shard(*shard).await {
@@ -146,8 +149,8 @@ struct LocalComparison<'a> {
     server: &'a NodeServer,
     view: &'a View,
     request: &'a ComparisonRequest,
-    /// The new function, or `None` for the built-in one.
-    candidate: Option<ShardFunction>,
+    current: LayoutRef<'a>,
+    candidate: Arc<(LoadedLayout, PoolLayout)>,
 }
 
 impl LocalComparison<'_> {
@@ -180,12 +183,9 @@ impl LocalComparison<'_> {
     }
 
     async fn first_moved(&self, keys: Vec<StoredKey>) -> Result<Option<MovedKey>, StateError> {
-        let (candidate, shard_count) = (self.candidate.clone(), self.view.shard_count());
+        let (candidate, pools) = (Arc::clone(&self.candidate), Arc::clone(&self.view.pools));
         let if_misplaced = move |StoredKey { key, shard: from }| {
-            let to = match &candidate {
-                Some(function) => function.shard_of(&key, shard_count).ok().map(ShardId),
-                None => Some(shard_of_str(&key, shard_count)),
-            };
+            let to = candidate.0.shard_of(&candidate.1, &pools, &key).ok();
             (to != Some(from)).then_some(MovedKey { key, from, to })
         };
         // Use a blocking thread, because the function may use all its fuel on every key.
@@ -193,8 +193,8 @@ impl LocalComparison<'_> {
         let misplaced = tokio::task::spawn_blocking(evaluate).await;
         for moved in misplaced.map_err(|error| StateError::new(error.to_string()))? {
             // A message that was routed before an earlier change is not on its key's shard either way.
-            let current = self.request.current.as_ref();
-            if shard_by_function(&self.server.guests, self.view, current, &moved.key).await.ok() != moved.to
+            if shard_by_layout(&self.server.guests, self.view, self.current, &moved.key).await.ok()
+                != moved.to
                 || moved.to.is_none()
             {
                 return Ok(Some(moved));

@@ -39,7 +39,8 @@ pub(super) fn resolve(
 /// Reads the setting that an undeployed workload had, from a shard that this node serves.
 fn undeployed_retention(server: &NodeServer, name: &str) -> Option<u32> {
     let view = server.cluster.view();
-    let mut shards = view.map.shards().filter(|_| view.undeployed_scope(name) == StateScope::Object);
+    let mut shards =
+        view.shards_of(name).into_iter().filter(|_| view.undeployed_scope(name) == StateScope::Object);
     let Coverage { retention_ms, .. } =
         shards.find_map(|shard| server.router.state_handle(shard, name))?.coverage().ok()??;
     u32::try_from(retention_ms / 1_000).ok()

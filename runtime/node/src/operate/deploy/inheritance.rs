@@ -3,12 +3,12 @@
 
 use shardloom_api::manifest::{InheritedField, Manifest};
 use shardloom_control::Labels;
-use shardloom_control::level::LASTING_RULES;
+use shardloom_control::level::{LASTING_RULES, POOLS};
 use shardloom_host::{DeclaredSettings, recorded_scope};
 use shardloom_protocol::access_rules::AccessRules;
 use shardloom_protocol::admission::AuthMode;
-use shardloom_protocol::workload::WorkloadKind;
-use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_protocol::layout::PoolLayout;
+use shardloom_protocol::workload::{StateScope, WorkloadKind, WorkloadSpec};
 
 use super::differences::differences;
 use crate::access::path_segments;
@@ -40,13 +40,17 @@ pub(super) async fn resolve(
         spec.state_scope = scope(server, view, name, recorded_scope(component)).await;
     }
     if !spec.is_gateway() && !manifest.states(InheritedField::ShardFunction) {
-        spec.shard_function = usage::current_placement(view, name).and_then(|now| now.shard_function);
+        spec.shard_function = usage::current_placement(view, name).and_then(|now| now.layout.shard_function);
         notes.extend(spec.shard_function.map(|digest| {
             format!(
                 "{name} keeps its shard function {digest}. To use the built-in one, pass --shard-function built-in"
             )
         }));
     }
+    spec.pools = pools(view, name, manifest, &spec);
+    spec.placement()
+        .check_pools(name, &view.pools)
+        .map_err(|reason| Problem::new(Code::BadRequest, reason))?;
     let (mut labels, existing_rules) =
         (manifest.require_labels.clone(), stated_rules(server, view, name).await);
     if let Some(rules) = &existing_rules {
@@ -69,6 +73,23 @@ pub(super) async fn resolve(
     }
     declared.apply(&mut spec);
     Ok(ResolvedDeploy { spec, labels, notes })
+}
+
+/// Completes the deploy's pools. The workload keeps its shard count in each pool that it already uses, and
+/// takes all shards of the others.
+fn pools(view: &View, name: &str, manifest: &Manifest, spec: &WorkloadSpec) -> PoolLayout {
+    let stated = manifest.states(InheritedField::Pools).then_some(&spec.pools);
+    if spec.is_gateway() {
+        return stated.cloned().unwrap_or_default();
+    }
+    let placement = usage::current_placement(view, name).filter(|now| now.kind() != WorkloadKind::Gateway);
+    let current = placement.map(|placement| placement.layout.pools);
+    let jurisdictions = spec.has_durable_objects() && view.format_level >= POOLS;
+    let rule = PoolLayout { jurisdictions, ..stated.or(current).cloned().unwrap_or_default() };
+    rule.with_shard_counts(&view.pools, |name, pool| match current {
+        Some(current) if current.may_use(name) => current.shard_count(name, pool),
+        _ => pool.shard_count(),
+    })
 }
 
 /// Chooses the scope for a deploy that states none. `recorded` is that of the component's project.

@@ -154,6 +154,7 @@ async fn validate_until(
     if let Some(function) = spec.shard_function {
         sample_keys::check_agreement(server, function, &confirmed_by).await?;
     }
+    sample_keys::check_pools(server, name, spec).await?;
     Ok(ValidationReport { confirmed_by, notes })
 }
 
@@ -166,7 +167,11 @@ fn trials(name: &str, spec: &WorkloadSpec) -> Vec<ComponentTrial> {
         limits: spec.limits,
     };
     let function = spec.shard_function.map(|component| trial(component, ComponentRole::ShardFunction));
-    std::iter::once(trial(spec.component, ComponentRole::Handler)).chain(function).collect()
+    let pool_function = spec.pools.function.map(|component| trial(component, ComponentRole::PoolFunction));
+    std::iter::once(trial(spec.component, ComponentRole::Handler))
+        .chain(function)
+        .chain(pool_function)
+        .collect()
 }
 
 fn check_spec(name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {

@@ -97,7 +97,7 @@ impl DeployPlan {
         }
         activation::check(server, authorization, &view, name, &spec, &labels).await?;
         if rollout == Rollout::All {
-            labels::check_satisfiable(&view, name, &labels)?;
+            labels::check_satisfiable(&view, name, &spec.pools, &labels)?;
         }
         consent.check_change(&view, name, GuardedChange::Activate(&requested))?;
         let ValidationReport { confirmed_by, mut notes } =
@@ -243,8 +243,8 @@ fn check_canary_rules(
         (Some(current), Rollout::Canary(_)) => {
             let mut current = current.spec.clone();
             if current.placement().is_comparable_with(spec.placement()) {
-                // The new function will apply to the current version too.
-                current.shard_function = spec.shard_function;
+                // The new layout will apply to the current version too.
+                current.set_layout(&spec.layout().to_layout());
             }
             check_canary(name, &current, spec).or_else(|error| reject(error.to_string()))
         }

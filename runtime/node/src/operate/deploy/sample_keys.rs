@@ -6,7 +6,9 @@
 //! that runs the function differently.
 
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::unknown_pool;
 use shardloom_protocol::peer::rpc;
+use shardloom_protocol::workload::WorkloadSpec;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 
@@ -63,6 +65,22 @@ pub async fn check_agreement(server: &NodeServer, function: Digest, nodes: &[Nod
         }
     }
     Ok(())
+}
+
+/// Checks that a pool function has an existing pool for the empty key, which stands for keys that it does not
+/// know. A function may derive a name from any other key, and that pool may be created later.
+pub async fn check_pools(server: &NodeServer, name: &str, spec: &WorkloadSpec) -> Result<(), Problem> {
+    let Some(digest) = &spec.pools.function else { return Ok(()) };
+    let loaded = server.guests.load_layout(spec.layout()).await;
+    let loaded = loaded.map_err(|error| Problem::new(Code::BadRequest, error.to_string()))?;
+    let (pools, key) = (server.cluster.view().pools.clone(), "");
+    let pool = loaded.pool_function.and_then(|function| function.pool_of(key).ok()).unwrap_or_default();
+    if pool.is_empty() || pools.get(&pool).is_some() {
+        return Ok(());
+    }
+    let detail =
+        format!("the pool function {digest} of {name} fails for the empty key: {}", unknown_pool(&pool));
+    Err(Problem::new(Code::Refused, detail))
 }
 
 /// Computes the shard of each key on this node. Fails if the function is unavailable or there are too many

@@ -1,16 +1,16 @@
 //! Finds out whether a workload has state on any shard. A deploy must know this before it changes key
 //! placement.
 
-use shardloom_objects::rows::HISTORY_HEADS;
-use shardloom_protocol::workload::WorkloadKind;
 use std::time::Duration;
 
 use shardloom_control::operations::SetMovable;
 use shardloom_control::{ControlCommand, MoveKeys};
+use shardloom_objects::rows::HISTORY_HEADS;
 use shardloom_protocol::key_from::KeyFrom;
+use shardloom_protocol::layout::{DEFAULT_POOLS, LayoutRef};
 use shardloom_protocol::peer::rpc;
 use shardloom_protocol::placement::KeyPlacement;
-use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_protocol::workload::{StateScope, WorkloadKind, WorkloadSpec};
 use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
@@ -124,7 +124,8 @@ fn advice(view: &View, name: &str, spec: &WorkloadSpec) -> String {
     let has_shard_scope = current.is_some_and(|current| current.state_scope == StateScope::Shard);
     let advice = if has_shard_scope && spec.state_scope == StateScope::Object {
         "To convert its state to object scope, see `shardloom to-objects --help`"
-    } else if has_shard_scope && current.is_some_and(|current| current.shard_function != spec.shard_function)
+    } else if has_shard_scope
+        && current.is_some_and(|current| current.layout.shard_function != spec.shard_function)
     {
         "With shard scope, rows do not record the keys that they belong to, so not even a rebuilt function \
          can be checked against them. Omit the shard function to keep the current one, deploy under another \
@@ -161,7 +162,10 @@ pub fn current_placement<'a>(view: &'a View, name: &str) -> Option<KeyPlacement<
             }
         }
         None => KeyPlacement {
-            shard_function: *view.undeployed_shard_functions.get(name)?,
+            layout: LayoutRef {
+                shard_function: *view.undeployed_shard_functions.get(name)?,
+                pools: view.undeployed_pools.get(name).unwrap_or(&DEFAULT_POOLS),
+            },
             key_from: view.undeployed_key_sources.get(name),
             state_scope: view.undeployed_scope(name),
         },
@@ -180,11 +184,14 @@ fn placement_change(view: &View, name: &str, spec: &WorkloadSpec) -> Option<(Str
             let is_gateway = placement.kind() == WorkloadKind::Gateway;
             return if is_gateway { "a gateway" } else { "a workload with keys" }.to_owned();
         }
-        if before.shard_function != after.shard_function {
-            return match placement.shard_function {
+        if before.layout.shard_function != after.layout.shard_function {
+            return match placement.layout.shard_function {
                 Some(digest) => format!("the shard function {digest}"),
                 None => "the built-in shard function".to_owned(),
             };
+        }
+        if before.layout.pools != after.layout.pools {
+            return placement.layout.pools.to_string();
         }
         if before.state_scope != after.state_scope {
             return format!("`--state-scope {}`", placement.state_scope);
@@ -208,7 +215,7 @@ pub async fn collect_usage(server: &NodeServer, view: &View, name: &str) -> Stat
 
 /// Like [`collect_usage`], but counts only owners that have applied the control log up to `since_index`.
 async fn collect_usage_since(server: &NodeServer, view: &View, name: &str, since_index: u64) -> StateUsage {
-    let mut coverage = ShardCoverage::new(view);
+    let mut coverage = ShardCoverage::new(view.shards_of(name));
     let mut with_state = Vec::new();
     let mut total_bytes = 0;
     loop {

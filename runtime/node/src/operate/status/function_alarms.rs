@@ -17,7 +17,11 @@ const REPLY_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Collects shard function warnings from all live nodes.
 pub async fn collect_warnings(server: &NodeServer, view: &View, may_see_keys: bool) -> Vec<String> {
-    if view.workloads.values().all(|workload| workload.spec.shard_function.is_none()) {
+    if view
+        .workloads
+        .values()
+        .all(|workload| workload.spec.shard_function.is_none() && !workload.spec.pools.may_use_any_pool())
+    {
         return Vec::new();
     }
     let (nodes, local) =

@@ -1,9 +1,6 @@
 //! The leader core: the configuration that every node tracks, plus the term state while the node is the
 //! leader.
 
-use crate::ids::{NodeId, Term};
-use crate::plan::Member;
-
 use super::super::control::ShardControl;
 use super::super::lease::LeaseBound;
 use super::super::rules::{AllRules, Rules};
@@ -13,6 +10,8 @@ use super::{
     AcceptedPlan, FlapRule, LeaderCommand, LeaderEvent, LeaderSettings, MoveCounters, MoveStatus, MoveTotals,
     PlanPreview, PlanRejection, PreviewRequest, RebalanceOrder, RebalancingMode, SizeReports, StalledMove,
 };
+use crate::ids::{NodeId, Term};
+use crate::plan::{Groups, Member};
 
 /// The leader's side of the protocol.
 #[derive(Clone, Debug)]
@@ -39,6 +38,7 @@ impl<R: Rules> LeaderCore<R> {
                 rules,
                 settings,
                 members,
+                groups: Groups::default(),
                 weights,
                 rebalancing: rebalancing_mode,
                 flaps,
@@ -79,6 +79,13 @@ impl<R: Rules> LeaderCore<R> {
                 if let Some(leader_term) = &mut self.leading {
                     leader_term.replan_for_ineligible(&self.config, &previous_members);
                     leader_term.apply_quarantines(&self.config);
+                }
+                LeaderEvent::Tick
+            }
+            LeaderEvent::Groups(groups) => {
+                self.config.groups = groups;
+                if let Some(leader_term) = &mut self.leading {
+                    leader_term.handle_new_groups();
                 }
                 LeaderEvent::Tick
             }

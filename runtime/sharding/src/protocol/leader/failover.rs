@@ -4,13 +4,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::change::{Change, Replicas};
-use crate::ids::{Epoch, NodeId, Replica, ShardId};
-use crate::plan::{Member, MemberStatus, PlannedChange};
-
 use super::super::control::{Assignment, ShardControl};
 use super::super::quorum::{seal_quorum, write_quorum};
 use super::super::timing::{Time, Timing};
+use crate::change::{Change, Replicas};
+use crate::ids::{Epoch, NodeId, Replica, ShardId};
+use crate::plan::{Member, MemberStatus, PlannedChange};
 
 /// A shard is retried with backoff until no attempt has been needed for this long.
 const RESET_AFTER: Duration = Duration::from_secs(30);
@@ -114,6 +113,8 @@ pub(super) struct ShardFailover<'a> {
     pub(super) survivors: Option<Replicas>,
     /// The members that may own shards.
     pub(super) eligible: &'a [Replica],
+    /// The members that lack the labels of the shard's pool.
+    pub(super) outside: &'a BTreeSet<NodeId>,
 }
 
 impl<'a> ShardFailover<'a> {
@@ -125,6 +126,7 @@ impl<'a> ShardFailover<'a> {
         fault: Option<OwnerFault>,
         survivors: Option<Replicas>,
         eligible: &'a [Replica],
+        outside: &'a BTreeSet<NodeId>,
     ) -> ShardFailover<'a> {
         let map = control.committed();
         let index =
@@ -139,6 +141,7 @@ impl<'a> ShardFailover<'a> {
             fault,
             survivors,
             eligible,
+            outside,
         }
     }
 
@@ -159,6 +162,7 @@ impl<'a> ShardFailover<'a> {
         let avoid = if let Some(OwnerFault::Stuck(node)) = self.fault { Some(node) } else { None };
         let is_viable = |owner: NodeId, replicas: &[Replica]| {
             avoid != Some(owner)
+                && self.stays_in_pool(owner, replicas)
                 && replicas.iter().any(|replica| replica.node == owner && is_live(*replica))
                 && count_live(replicas, is_live) >= write_quorum(replicas.len())
         };
@@ -189,6 +193,14 @@ impl<'a> ShardFailover<'a> {
         viable.map(change).or(shrunk)
     }
 
+    /// Whether a proposal gives nothing new to a node outside the shard's pool.
+    fn stays_in_pool(&self, owner: NodeId, replicas: &[Replica]) -> bool {
+        let is_allowed =
+            |replica: &Replica| !self.outside.contains(&replica.node) || self.committed.contains(replica);
+        (!self.outside.contains(&owner) || self.committed_owner == Some(owner))
+            && replicas.iter().all(is_allowed)
+    }
+
     /// Returns the change that shrinks the shard to its surviving replicas. A stuck owner is eligible,
     /// because it may have been waiting for the unreachable replicas.
     fn shrink(
@@ -200,7 +212,8 @@ impl<'a> ShardFailover<'a> {
         let rank = |owner: &NodeId| {
             (was_stuck(*owner), is_last_resort(*owner), self.committed_owner != Some(*owner), *owner)
         };
-        let owner = replicas.iter().map(|replica| replica.node).min_by_key(rank)?;
+        let owners = replicas.iter().map(|replica| replica.node);
+        let owner = owners.filter(|owner| self.stays_in_pool(*owner, &replicas)).min_by_key(rank)?;
         Some(Change { shard: self.shard, base: self.base, owner, replicas })
     }
 
@@ -350,6 +363,7 @@ mod tests {
                 fault,
                 survivors: None,
                 eligible: &eligible,
+                outside: const { &BTreeSet::new() },
             };
             let change =
                 failover.choose(&|_| true, |_| false, |node| retries.was_stuck(shard, node)).unwrap();
@@ -385,6 +399,7 @@ mod tests {
                 fault,
                 survivors: Some(set(&[1])),
                 eligible: &[],
+                outside: const { &BTreeSet::new() },
             };
             let choice = failover.choose(&|replica: Replica| replica.node != NodeId(2), |_| false, |_| false);
             assert_eq!(choice.unwrap().replicas, set(&[1]), "{fault:?}");

@@ -10,8 +10,8 @@ mod replanning;
 
 use std::collections::BTreeMap;
 
-use crate::ids::{Epoch, NodeId, Replica, ShardId, Tail, Term};
-use crate::plan::{Member, Reason};
+use manual_plans::ManualPlans;
+use replanning::PlanBasis;
 
 use super::super::control::ShardControl;
 use super::super::lease::LeaseBound;
@@ -34,8 +34,8 @@ use super::rounds::{Rounds, old_owner};
 use super::sizes::{SizeReports, SizeTracker};
 use super::takeovers::Takeovers;
 use super::{LeaderCommand, LeaderEvent, LeaderSettings, MoveStatus, MoveTotals, RebalancingMode, WriteId};
-use manual_plans::ManualPlans;
-use replanning::PlanBasis;
+use crate::ids::{Epoch, NodeId, Replica, ShardId, Tail, Term};
+use crate::plan::{Groups, Member, Reason};
 
 /// The leader's configuration, which does not depend on the term.
 #[derive(Clone, Debug)]
@@ -43,6 +43,7 @@ pub(super) struct LeaderConfig<R: Rules> {
     pub(super) rules: R,
     pub(super) settings: LeaderSettings,
     pub(super) members: Vec<Member>,
+    pub(super) groups: Groups,
     pub(super) weights: Vec<u32>,
     pub(super) rebalancing: RebalancingMode,
     pub(super) flaps: FlapRule,
@@ -169,6 +170,7 @@ impl LeaderTerm {
             LeaderEvent::Elected { .. }
             | LeaderEvent::Deposed
             | LeaderEvent::Members(_)
+            | LeaderEvent::Groups(_)
             | LeaderEvent::Weights(_)
             | LeaderEvent::WeigherChanged
             | LeaderEvent::Settings(_)
@@ -196,6 +198,11 @@ impl LeaderTerm {
     pub(super) fn handle_new_weights(&mut self) {
         self.cooldowns.handle_new_weights();
         self.discard_plan();
+    }
+
+    pub(super) fn handle_new_groups(&mut self) {
+        self.end_cooldowns();
+        self.last_scan.stale = true;
     }
 
     pub(super) fn end_cooldowns(&mut self) {
@@ -458,6 +465,7 @@ impl LeaderTerm {
         control: &ShardControl,
         changed_shards: ChangedShards,
     ) {
+        self.sizes.add_shards(control.committed());
         let changed_shards: Vec<ShardId> = match changed_shards {
             ChangedShards::All => control.committed().shards().collect(),
             ChangedShards::Shards(shards) => shards,

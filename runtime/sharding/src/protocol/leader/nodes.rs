@@ -3,12 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use crate::ids::{Boot, DiskId, Epoch, NodeId, Replica};
-use crate::plan::{Member, MemberStatus};
-
 use super::super::lease::GrantedLease;
 use super::super::messages::DiskState;
 use super::super::timing::{Time, Timing};
+use crate::ids::{Boot, DiskId, Epoch, NodeId, Replica};
+use crate::plan::{Groups, Member, MemberStatus};
 
 #[derive(Clone, Debug)]
 struct NodeRecord {
@@ -143,8 +142,14 @@ impl NodeTracker {
 
     /// Returns the unreachable members that have a replacement, which is a node that joined after their last
     /// renewal. A new node has to copy replicas anyway, so it copies the missing ones without waiting for
-    /// `replica_grace`. Each new node replaces one member, preferably in its own zone.
-    pub(super) fn replaced(&self, members: &[Member], now: Time, timing: &Timing) -> BTreeSet<NodeId> {
+    /// `replica_grace`. Each new node replaces one member of its pools, preferably in its own zone.
+    pub(super) fn replaced(
+        &self,
+        members: &[Member],
+        groups: &Groups,
+        now: Time,
+        timing: &Timing,
+    ) -> BTreeSet<NodeId> {
         let last_renewal = |member: &Member| self.last_renewal(member.replica.node);
         let (mut absent, present): (Vec<&Member>, Vec<&Member>) =
             members.iter().partition(|member| now.since(last_renewal(member)) >= timing.lease);
@@ -164,7 +169,8 @@ impl NodeTracker {
             };
             let candidates = absent
                 .iter()
-                .filter(|old| last_renewal(old) < *join_time && !replaced_nodes.contains(&old.replica.node));
+                .filter(|old| last_renewal(old) < *join_time && !replaced_nodes.contains(&old.replica.node))
+                .filter(|old| groups.can_replace(new.replica.node, old.replica.node));
             if let Some(old) = candidates.min_by_key(|old| (old.zone != new.zone, last_renewal(old))) {
                 replaced_nodes.insert(old.replica.node);
             }

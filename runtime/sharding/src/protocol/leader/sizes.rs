@@ -5,10 +5,9 @@
 
 use std::time::Duration;
 
+use super::super::timing::Time;
 use crate::ids::ShardId;
 use crate::map::ShardMap;
-
-use super::super::timing::Time;
 
 /// A shard with at most this many bytes is *small*: copying it costs less than its handover.
 const SMALL_SHARD_BYTES_MAX: u64 = 64 << 10;
@@ -52,6 +51,11 @@ impl SizeTracker {
         let reported: Vec<Option<u64>> = map.shards().map(|shard| is_empty(shard).then_some(0)).collect();
         let is_known = reports == SizeReports::Optional || reported.iter().all(Option::is_some);
         SizeTracker { started_at: now, reported, planned_mib: is_known.then(Vec::new) }
+    }
+
+    /// Records the shards that were added to `map`, which are empty.
+    pub(super) fn add_shards(&mut self, map: &ShardMap) {
+        self.reported.resize(map.shard_count() as usize, Some(0));
     }
 
     /// Records the size of each shard in bytes. A shard without one keeps its last size. Returns whether the

@@ -4,8 +4,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::ids::{Boot, Epoch, NodeId, Position, Replica, ShardId, Term};
-
 use super::super::control::ShardControl;
 use super::super::effect::{ShardEffect, StepContext};
 use super::super::lease::{LeaseGrant, NodeLease};
@@ -23,6 +21,7 @@ use super::seals::SealReports;
 use super::send_window::{SendWindows, SentRange};
 use super::stall::StallDetector;
 use super::{ChangedShards, LaggingNode, NodeCommand, NodeEvent, Stall};
+use crate::ids::{Boot, Epoch, NodeId, Position, Replica, ShardId, Term};
 
 /// Maximum number of lagging shards listed per node. Any others are only counted.
 const LAGGING_SAMPLE_MAX: usize = 8;
@@ -76,6 +75,18 @@ struct PendingReports {
     space: Option<DiskState>,
 }
 
+/// Adds empty shards until there are at least `count`.
+fn add_shards(shards: &mut Vec<ShardCore>, count: u32) {
+    let empty = |shard| StoredShard {
+        shard: ShardId(shard),
+        seal: Epoch(0),
+        log: LogIndex::default(),
+        applied: Position(0),
+        state: StoredState::Intact,
+    };
+    shards.extend((shards.len() as u32..count).map(empty).map(ShardCore::restore));
+}
+
 impl NodeCore {
     /// Creates the core of a node that has just started, from the shards stored on its disk. The first event
     /// must be `Applied { changed: All, .. }`.
@@ -100,19 +111,13 @@ impl<R: Rules> NodeCore<R> {
         shard_count: u32,
         stored_shards: Vec<StoredShard>,
     ) -> NodeCore<R> {
-        let empty = |shard| StoredShard {
-            shard: ShardId(shard),
-            seal: Epoch(0),
-            log: LogIndex::default(),
-            applied: Position(0),
-            state: StoredState::Intact,
-        };
-        let mut shards: Vec<ShardCore> =
-            (0..shard_count).map(|shard| ShardCore::restore(empty(shard))).collect();
-        for stored_shards in stored_shards {
-            if let Some(shard) = shards.get_mut(stored_shards.shard.index()) {
-                *shard = ShardCore::restore(stored_shards);
-            }
+        let mut shards = Vec::new();
+        add_shards(&mut shards, shard_count);
+        // The disk may have shards that the control state does not have yet, because its log is replayed.
+        for stored in stored_shards {
+            let index = stored.shard.index();
+            add_shards(&mut shards, stored.shard.0 + 1);
+            shards[index] = ShardCore::restore(stored);
         }
         NodeCore {
             me,
@@ -298,6 +303,7 @@ impl<R: Rules> NodeCore<R> {
         changed_shards: ChangedShards,
         newest: Epoch,
     ) {
+        add_shards(&mut self.shards, control.committed().shard_count());
         let all_shards = 0..self.shards.len() as u32;
         let changed_shards: Vec<ShardId> = match changed_shards {
             ChangedShards::All => all_shards.map(ShardId).collect(),

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use anyhow::ensure;
@@ -9,7 +10,8 @@ use shardloom::operate::weigh::WeigherChoice;
 use shardloom_backup::manifest::BackupManifest;
 use shardloom_cli::damaged_components::omit_damaged;
 use shardloom_cluster::salvage::SalvagedNode;
-use shardloom_control::{ControlState, Erasures, Setting};
+use shardloom_control::admin_operations::{Reshard, ReshardPhase};
+use shardloom_control::{ControlState, Erasures, Setting, workload_of_namespace};
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 
@@ -33,10 +35,19 @@ impl Metadata {
             erasures: control.map(|control| control.erasures.clone()).unwrap_or_default(),
             components: data.join("components"),
         };
-        // A restore fills a namespace before it takes effect, and may never do so.
+        if let Some(control) = control {
+            metadata.manifest.set_pools((*control.pools).clone());
+        }
+        // A restore or a reshard fills a namespace before it takes effect, and may never do so.
         let is_staged = |namespace: &&String| {
-            control.is_some_and(|ControlState { restores, erasures, .. }| {
+            control.is_some_and(|ControlState { restores, erasures, admin_operations, .. }| {
+                let is_copy = |reshard: &Arc<Reshard>| {
+                    reshard.name == workload_of_namespace(namespace)
+                        && reshard.phase != ReshardPhase::Switched
+                };
+
                 restores.is_discarded(erasures, namespace)
+                    || admin_operations.reshard().is_some_and(is_copy)
                     || (node.is_control_complete && restores.staged().is_some())
             })
         };

@@ -41,7 +41,7 @@ impl Report {
             condition: table.condition,
         });
         let shard_count = match &node.control {
-            Some(control) => control.founding.shard_count,
+            Some(control) => control.pools.shard_count(),
             None => states.last_shard().map_or(0, |shard| shard.0 + 1),
         };
         let mut report =

@@ -47,7 +47,7 @@ function parseKey(classes, key) {
  */
 function lookUpKey(classes, name) {
   const { className, suffix } = parseKey(classes, name);
-  const key = keyOfName(className, suffix);
+  const key = keyOfName(className, suffix, "");
   // A script that converts twice would otherwise act on another object.
   if (isId(className, suffix)) throw notAnEvent(`${name} is already a key. If the program uses that ID as a name, its key is ${key}`);
   return key;

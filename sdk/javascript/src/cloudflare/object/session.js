@@ -9,7 +9,7 @@ import { rollBackAll, savepointCount } from "../../sql/transaction.js";
 import { expectCall } from "../../starting.js";
 import { state } from "../../state.js";
 import { env } from "../bindings.js";
-import { DurableObjectId, keyOf, keyOfName } from "../id.js";
+import { DurableObjectId, isKeyOfName, keyOf } from "../id.js";
 import { Alarm } from "../storage/alarm.js";
 import { isInsideTransaction, runKeepingCache } from "../storage/database.js";
 import { resetPragmas } from "../storage/pragmas.js";
@@ -57,7 +57,7 @@ export class Session {
     this.#onAbort = onAbort;
     this.#Class = Class;
     // An object that was restored under another key has the name of the original.
-    if (this.#storedName !== undefined && keyOfName(key.slice(0, key.indexOf("/")), this.#storedName) !== key) this.#storedName = undefined;
+    if (this.#storedName !== undefined && !isKeyOfName(key, this.#storedName)) this.#storedName = undefined;
     this.id = new DurableObjectId(key, this.#storedName);
     this.sockets = new SocketRegistry(connectingId);
   }

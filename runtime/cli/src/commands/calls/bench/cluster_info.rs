@@ -7,8 +7,10 @@ use std::net::ToSocketAddrs;
 use anyhow::bail;
 use shardloom_api::nodes::{NODES, NodeState};
 use shardloom_api::shards::{SHARDS, Shard, ShardQuery};
+use shardloom_api::status::STATUS;
 use shardloom_api::workloads::{LIST, Workload};
 use shardloom_sharding::ids::{NodeId, ShardId};
+use shardloom_sharding::pools::{DEFAULT_POOL, Pool};
 
 use super::nodes::{NodeAddress, authority, is_reachable};
 use crate::client::{Client, ClientError, SHORT_TIMEOUT};
@@ -49,7 +51,7 @@ impl ClusterInfo {
             }
             Err(error) => return Err(error.into()),
         };
-        let has_shard_function = check_workload(&workloads, workload, kind)?;
+        let has_own_layout = check_workload(&workloads, workload, kind)?;
         let listed_nodes = client.read(&NODES)?.value.into_iter();
         let listed_nodes =
             listed_nodes.filter(|node| node.state == NodeState::Live && is_reachable(&node.http));
@@ -58,11 +60,15 @@ impl ClusterInfo {
             .collect::<anyhow::Result<_>>()?;
         let warning = merge_listed_nodes(&mut nodes, listed_nodes);
         let shards = client.request(&SHARDS, "", &ShardQuery::default(), &(), SHORT_TIMEOUT)?.value;
+        let pools = client.read(&STATUS)?.value.pool_table();
         let owner = |shard: &Shard| Some((ShardId(shard.shard), shard.owner.as_ref()?.parse().ok()?));
         Ok(ClusterInfo {
             nodes,
             owners: shards.iter().filter_map(owner).collect(),
-            shard_count: u32::try_from(shards.len()).ok().filter(|count| *count > 0 && !has_shard_function),
+            shard_count: pools
+                .get(DEFAULT_POOL)
+                .map(Pool::initial_shard_count)
+                .filter(|count| *count > 0 && !has_own_layout),
             warning,
         })
     }
@@ -113,7 +119,7 @@ fn check_workload(workloads: &[Workload], workload: &str, kind: WorkloadKind) ->
         (WorkloadKind::Http, true) => {
             bail!("{workload} is a shard handler, not an HTTP component; omit --path")
         }
-        _ => Ok(spec.shard_function.is_some()),
+        _ => Ok(spec.shard_function.is_some() || !spec.pools.is_default()),
     }
 }
 

@@ -351,7 +351,8 @@ fn save_shards(
     let status = client.read(&STATUS)?.value;
     ensure!(status.shard_count > 0, "the node did not report the cluster's shard count");
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_or(0, |elapsed| elapsed.as_secs());
-    let mut manifest = BackupManifest::new(status.cluster_id, status.shard_count, now);
+    let mut manifest = BackupManifest::new(status.cluster_id.clone(), status.shard_count, now);
+    manifest.set_pools(status.pool_table());
     manifest.fences = status.fences;
     // The guard detects any later change of the generation.
     target.start_attempt(consistency::generation(client, &manifest.cluster, selection)?);

@@ -1,13 +1,11 @@
 //! Locates one object in a backup, so that only its shard has to be read.
 
-use anyhow::{Context, ensure};
+use anyhow::{Context, anyhow, ensure};
 use shardloom_api::calendar::format_utc;
 use shardloom_backup::manifest::BackupManifest;
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::saved::SavedWorkloadState;
-use shardloom_sharding::key::shard_of_str;
 
-use crate::compiled_function::CompiledFunction;
+use crate::compiled_function::CompiledLayout;
 
 #[derive(Clone, Copy)]
 pub(crate) struct ObjectSelector<'a> {
@@ -40,24 +38,23 @@ impl ObjectSelector<'_> {
         else {
             return Ok(None);
         };
-        let shard = match function_of(&saved).map(read_component).transpose()? {
-            None => shard_of_str(self.key, manifest.shard_count).0,
-            Some(Some(bytes)) => {
-                CompiledFunction::compile(&bytes)?.function.shard_of(self.key, manifest.shard_count)?
-            }
-            Some(None) => return Ok(None),
-        };
+        let layout = saved.layout();
+        let components: Option<Vec<Vec<u8>>> =
+            layout.components().map(&read_component).collect::<anyhow::Result<_>>()?;
+        if components.is_none() {
+            return Ok(None);
+        }
+        let read = |digest| read_component(digest)?.context("the backup does not contain the function");
+        let compiled = CompiledLayout::compile(layout, read)?;
+        let shard = compiled
+            .functions
+            .shard_of(layout.pools, &manifest.pools(), self.key)
+            .map_err(|error| anyhow!(error))?
+            .0;
         ensure!(
             !manifest.missing_shards.contains(&shard),
             "the backup is partial, and lacks the object's shard {shard}"
         );
         Ok(Some(shard))
-    }
-}
-
-pub(super) fn function_of(saved: &SavedWorkloadState) -> Option<Digest> {
-    match saved {
-        SavedWorkloadState::Deployed(workload) => function_of(&workload.undeployed()),
-        _ => saved.remains()?.shard_function,
     }
 }

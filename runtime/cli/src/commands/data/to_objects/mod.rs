@@ -13,6 +13,8 @@ use std::path::PathBuf;
 use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use clap::Args;
+use row_mapper::RowMapper;
+use row_pattern::RowPattern;
 use serde_json::json;
 use shardloom_api::Code;
 use shardloom_api::backup::NAMES;
@@ -28,6 +30,7 @@ use shardloom_objects::scope_migration::ScopeMigration;
 use shardloom_protocol::grant::Grant;
 use shardloom_protocol::saved::{SavedVersion, SavedWorkload, SavedWorkloadState};
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
+use shardloom_sharding::pools::Pools;
 
 use super::backup;
 use super::backup::contents;
@@ -38,8 +41,6 @@ use crate::client::{Client, ClientError};
 use crate::global::Global;
 use crate::prompt::PromptMode;
 use crate::{operation_client, output};
-use row_mapper::RowMapper;
-use row_pattern::RowPattern;
 
 /// Convert a workload from shard scope to object scope.
 ///
@@ -292,9 +293,9 @@ impl ToObjects {
 
     /// Counts the objects. Fails if a row has no object, or if the converted rows would exceed `state_bytes`.
     fn count_objects(&self, client: &Client, saved_workload: &SavedWorkload) -> anyhow::Result<usize> {
-        let (name, shard_count) = (&self.name, client.read(&STATUS)?.value.shard_count);
-        let mapper = self.row_mapper(saved_workload, shard_count)?;
-        let shards = map_shards(0..shard_count, |shard| {
+        let (name, pools) = (&self.name, client.read(&STATUS)?.value.pool_table());
+        let mapper = self.row_mapper(saved_workload, &pools)?;
+        let shards = map_shards(0..pools.shard_count(), |shard| {
             let preview = contents::fold_rows(client, shard, |preview: &mut ShardPreview, row| {
                 let (workload, key) = row.split_key()?;
                 if workload != name {
@@ -321,10 +322,13 @@ impl ToObjects {
         Ok(shards.iter().map(|(objects, _)| objects).sum())
     }
 
-    fn row_mapper(&self, saved_workload: &SavedWorkload, shard_count: u32) -> anyhow::Result<RowMapper<'_>> {
+    fn row_mapper(&self, saved_workload: &SavedWorkload, pools: &Pools) -> anyhow::Result<RowMapper<'_>> {
         let spec = current_spec(saved_workload)?;
         ensure!(spec.state_scope == StateScope::Shard, "{} already uses object scope", self.name);
-        Ok(RowMapper { args: self, shard_count: spec.shard_function.is_none().then_some(shard_count) })
+        let name = spec.pools.fallback();
+        let pool = pools.get(name).filter(|_| spec.shard_function.is_none());
+        let shards = pool.map(|pool| spec.pools.shards_in(name, pool).collect());
+        Ok(RowMapper { args: self, shards })
     }
 
     /// Restores the workload with its rows converted. Returns the new version and the number of rows.
@@ -339,7 +343,7 @@ impl ToObjects {
         let Some(SavedWorkloadState::Deployed(mut saved_workload)) = backup.names().remove(name) else {
             bail!("{} does not contain a backup of {name}", self.directory.display());
         };
-        let mapper = self.row_mapper(&saved_workload, backup.shard_count())?;
+        let mapper = self.row_mapper(&saved_workload, &backup.manifest.pools())?;
         let mut spec = current_spec(&saved_workload)?.clone();
         spec.state_scope = StateScope::Object;
         let version = saved_workload.newest + 1;

@@ -8,6 +8,7 @@ use shardloom_objects::key_layout::split_bucket_and_key;
 use shardloom_objects::object::KEY_BYTES_MAX;
 use shardloom_objects::scope_migration::ScopeMigration;
 use shardloom_protocol::shard_file::StateRow;
+use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::key::shard_of_str;
 
 use super::ToObjects;
@@ -17,9 +18,9 @@ use crate::commands::data::restore::steps::VerifiedBackup;
 /// Maps a workload's rows to their objects.
 pub(super) struct RowMapper<'a> {
     pub(super) args: &'a ToObjects,
-    /// The cluster's shard count, if the workload uses the built-in shard function. A row can then belong
+    /// The workload's shards, if it uses the built-in shard function. A row can then belong
     /// only to a key on its own shard.
-    pub(super) shard_count: Option<u32>,
+    pub(super) shards: Option<Vec<ShardId>>,
 }
 
 impl RowMapper<'_> {
@@ -56,8 +57,11 @@ impl RowMapper<'_> {
         if keys.is_empty() {
             keys.extend(self.args.row.iter().flat_map(|pattern| pattern.keys(name)));
         }
-        let is_on_shard =
-            |key: &str| self.shard_count.is_none_or(|count| shard_of_str(key, count).0 == shard);
+        let is_on_shard = |key: &str| {
+            self.shards
+                .as_ref()
+                .is_none_or(|shards| shards[shard_of_str(key, shards.len() as u32).0 as usize].0 == shard)
+        };
         keys.retain(|key| is_on_shard(key));
         let has_match = !keys.is_empty();
         keys.retain(|key| key.len() <= KEY_BYTES_MAX);

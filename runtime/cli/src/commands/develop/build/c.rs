@@ -21,7 +21,7 @@ const SHARD_HANDLER: (&str, &str) = ("shard-handler-sql-sending", "shard-handler
 /// The WIT world for C `wasi:http` components, and the name of its bindings.
 const HTTP: (&str, &str) = ("http-proxy-placed-keyvalue", "http-proxy-placed");
 
-/// The name of the bindings of a shard function or weigher, by which the SDK's headers refer to them.
+/// The name of the bindings of a placement world, by which the SDK's headers refer to them.
 const PLACEMENT_BINDINGS: &str = "sl-wit";
 
 /// The PyPI package of the C compiler that the SDK is tested with.

@@ -14,11 +14,12 @@ use crate::project::{PROJECT_FILE, ProjectKind};
 /// The directory of the SDK's build scripts.
 const SCRIPTS: &str = "node_modules/@shardloom/guest/bin";
 
-/// Returns the files that went into the bundle. The script for shard functions and weighers reports none.
+/// Returns the files that went into the bundle. The script for the placement worlds reports none.
 pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::Result<Vec<PathBuf>> {
     let (stem, script) = match kind {
         ProjectKind::Workload => ("handler", "componentize.js"),
         ProjectKind::ShardFunction => ("shard-function", "componentize-placement.js"),
+        ProjectKind::PoolFunction => ("pool-function", "componentize-placement.js"),
         ProjectKind::Weigher => ("weigher", "componentize-placement.js"),
     };
     let sources = [format!("{stem}.ts"), format!("{stem}.js")];

@@ -18,6 +18,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail};
 use clap::Args;
+use fingerprint::{BuildOutput, CurrentCode, PendingBuild};
+pub(crate) use resolve::{BuildPolicy, is_current, project_component, project_components, resolve_component};
 use serde_json::json;
 use shardloom_host::{Inspection, SCOPE_SECTION, inspect};
 use wasm_encoder::{ComponentSection, CustomSection};
@@ -25,8 +27,6 @@ use wasm_encoder::{ComponentSection, CustomSection};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Language, Project, ProjectKind};
-use fingerprint::{BuildOutput, CurrentCode, PendingBuild};
-pub(crate) use resolve::{BuildPolicy, is_current, project_component, project_components, resolve_component};
 
 /// The project subdirectory that holds the WIT files.
 const WIT: &str = "wit";
@@ -101,6 +101,9 @@ fn next_step(kind: ProjectKind, directory: &str) -> String {
         ProjectKind::Workload => format!("Deploy it: {usage}\n"),
         ProjectKind::ShardFunction => {
             format!("Try it: shardloom shard-function try {directory} --keys FILE\nUse it: {usage}\n")
+        }
+        ProjectKind::PoolFunction => {
+            format!("Try it: shardloom pool-function try {directory} --keys FILE\nUse it: {usage}\n")
         }
         ProjectKind::Weigher => {
             format!("Try it: shardloom weigher run --dry-run {directory}\nUse it: {usage}\n")

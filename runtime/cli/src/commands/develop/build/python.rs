@@ -16,6 +16,7 @@ pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::
     let (build_script, source) = match kind {
         ProjectKind::Workload => ("shardloom_componentize.py", "handler.py"),
         ProjectKind::ShardFunction => ("shardloom_placement_build.py", "shard_function.py"),
+        ProjectKind::PoolFunction => ("shardloom_placement_build.py", "pool_function.py"),
         ProjectKind::Weigher => ("shardloom_placement_build.py", "weigher.py"),
     };
     if !directory.join(source).exists() {

@@ -1,4 +1,4 @@
-//! Satisfies the WASI 0.1 imports of a shard function or weigher, so that the component has no imports.
+//! Satisfies the WASI 0.1 imports of a shard function, pool function or weigher, so that it has no imports.
 //!
 //! The Go runtime and parts of the C library call WASI even if the program does not. The stubs give every
 //! instance the same environment: no arguments, variables or files, a stopped clock, constant random bytes,

@@ -11,13 +11,13 @@ use clap::Args;
 use serde_json::json;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::workload::StateScope;
+use template::{README, Template, placement_files};
 
 use super::sdk::{self, PROGRAM_FILE, RECORD_FILE, SdkRecord};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
 use crate::project::{Language, PROJECT_FILE, Project, ProjectKind, check_name};
 use crate::sdk_files::{FileSet, Files, contents};
-use template::{README, Template, placement_files};
 
 /// The command that runs a workload during development.
 const DEV_COMMAND: &str = "shardloom dev --watch";
@@ -26,8 +26,8 @@ const TRIAL_PREFIXES: [&str; 3] = ["shardloom call ", "shardloom workflow ", "cu
 
 /// Create a project from a template.
 ///
-/// The project contains a working workload, shard function or weigher, its tests, and the SDK. TypeScript and
-/// JavaScript projects also contain the client library, `@shardloom/client`.
+/// The project contains a working workload, shard function, pool function or weigher, its tests, and the SDK.
+/// TypeScript and JavaScript projects also contain the client library, `@shardloom/client`.
 ///
 /// Go and C have only the `handler` and `http` templates. Rust lacks `workflow`, and only TypeScript has
 /// `app`.
@@ -40,6 +40,7 @@ const TRIAL_PREFIXES: [&str; 3] = ["shardloom call ", "shardloom workflow ", "cu
   shardloom new orders --lang python --template workflow
   shardloom new api --lang rust --template http
   shardloom new by-tenant --lang python --kind shard-function
+  shardloom new by-region --kind pool-function
   shardloom new by-cost --lang go --kind weigher")]
 pub struct New {
     /// Name of the project and of its new directory. A workload is deployed under this name.
@@ -184,7 +185,7 @@ fn write(directory: &Path, project: &Project, files: &Files) -> anyhow::Result<(
     }
     let commands = match project.kind {
         ProjectKind::Workload => "`shardloom build` and `shardloom deploy`",
-        ProjectKind::ShardFunction | ProjectKind::Weigher => "`shardloom build`",
+        ProjectKind::ShardFunction | ProjectKind::PoolFunction | ProjectKind::Weigher => "`shardloom build`",
     };
     let manifest = format!("# Project settings for {commands}.\n{}", toml::to_string(project)?);
     write_file(&directory.join(PROJECT_FILE), manifest.as_bytes())
@@ -218,8 +219,8 @@ mod tests {
         for &language in Language::value_variants() {
             let templates = Template::value_variants().iter().filter(|it| it.exists_for(language));
             let workloads = templates.map(|&template| (ProjectKind::Workload, Some(template)));
-            let others = [(ProjectKind::ShardFunction, None), (ProjectKind::Weigher, None)];
-            for (kind, template) in workloads.chain(others) {
+            let others = [ProjectKind::ShardFunction, ProjectKind::PoolFunction, ProjectKind::Weigher];
+            for (kind, template) in workloads.chain(others.map(|kind| (kind, None))) {
                 let (directory, project) = (tempfile::tempdir().unwrap(), project(kind, language));
                 let files = files(&project, template).unwrap();
                 write(directory.path(), &project, &files).unwrap();

@@ -77,8 +77,9 @@ impl fmt::Display for Template {
     }
 }
 
-/// Returns the starter files of a shard function or weigher. They are in `KIND/LANGUAGE`, and the README is
-/// shared by all languages. The build configuration comes from the default template or `placement/LANGUAGE`.
+/// Returns the starter files of a shard function, pool function or weigher. They are in `KIND/LANGUAGE`, and
+/// the README is shared by all languages. The build configuration comes from the default template or
+/// `placement/LANGUAGE`.
 pub(super) fn placement_files(kind: ProjectKind, language: Language, name: &str) -> Files {
     let (kind_name, language_name) = (value_name(&kind), value_name(&language));
     let mut files = instantiate(files_in(&format!("{kind_name}/{language_name}")), name);

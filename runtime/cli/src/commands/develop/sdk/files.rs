@@ -39,7 +39,7 @@ pub(crate) fn files(project: &Project, is_plain_wasi: bool) -> anyhow::Result<Fi
         }
         Language::Python if !is_workload => {
             add(&mut files, "", FileSet::PythonPlacement);
-            if project.kind == ProjectKind::ShardFunction {
+            if project.kind != ProjectKind::Weigher {
                 files.remove("shardloom_weigher.py");
             }
             add(&mut files, "wit/", FileSet::Wit);
@@ -53,6 +53,7 @@ pub(crate) fn files(project: &Project, is_plain_wasi: bool) -> anyhow::Result<Fi
             let headers = match project.kind {
                 ProjectKind::Workload => FileSet::C,
                 ProjectKind::ShardFunction => FileSet::CShardFunction,
+                ProjectKind::PoolFunction => FileSet::CPoolFunction,
                 ProjectKind::Weigher => FileSet::CWeigher,
             };
             add(&mut files, "", headers);

@@ -1,8 +1,9 @@
-//! `shardloom sdk`: manages a project's copy of the SDK.
+//! `shardloom sdk`: manages a project's copy of the SDK, and exports the WIT files.
 
 mod files;
 mod plan;
 mod record;
+mod wit;
 
 use std::path::{Path, PathBuf};
 
@@ -13,6 +14,7 @@ use serde_json::json;
 pub(super) use self::files::{PROGRAM_FILE, SDK, files};
 use self::plan::UpdatePlan;
 pub(super) use self::record::{RECORD_FILE, SdkRecord};
+use self::wit::WitExport;
 use crate::global::Global;
 use crate::listed_projects::Listing;
 use crate::output;
@@ -21,10 +23,11 @@ use crate::project::{Project, has_manifest};
 /// Maximum number of edited files in an error. A formatter changes hundreds.
 const CONFLICTS_SHOWN_MAX: usize = 20;
 
-/// Manage a project's copy of the SDK.
+/// Update a project's SDK, or export the WIT files.
 #[derive(Args)]
 #[command(after_help = "Examples:
-  shardloom sdk update")]
+  shardloom sdk update
+  shardloom sdk wit")]
 pub struct Sdk {
     #[command(subcommand)]
     action: SdkAction,
@@ -33,6 +36,7 @@ pub struct Sdk {
 #[derive(Subcommand)]
 enum SdkAction {
     Update(Update),
+    Wit(WitExport),
 }
 
 /// Update a project's SDK to that of this binary.
@@ -57,7 +61,16 @@ struct Update {
 
 impl Sdk {
     pub(crate) fn run(self, global: &Global) -> anyhow::Result<()> {
-        let SdkAction::Update(Update { directory, dry_run, force }) = self.action;
+        match self.action {
+            SdkAction::Update(update) => update.run(global),
+            SdkAction::Wit(export) => export.run(global),
+        }
+    }
+}
+
+impl Update {
+    fn run(self, global: &Global) -> anyhow::Result<()> {
+        let Update { directory, dry_run, force } = self;
         // A class without a manifest uses its application's SDK.
         let listing = Listing::find(&directory).ok().flatten().filter(|_| !has_manifest(&directory));
         let directory = listing.map_or(directory, |listing| listing.root);

@@ -124,7 +124,7 @@ fn read_digest(directory: &Path, path: &str) -> anyhow::Result<Option<String>> {
     }
 }
 
-fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
+pub(super) fn replace(path: &Path, content: &[u8]) -> anyhow::Result<()> {
     let write = || {
         let parent = path.parent().unwrap_or(Path::new("."));
         fs::create_dir_all(parent)?;

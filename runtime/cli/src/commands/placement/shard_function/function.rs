@@ -5,17 +5,17 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use anyhow::Context;
-use shardloom_api::components::DOWNLOAD;
 use shardloom_host::parallelism;
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::key::shard_of_str;
 
 use super::distribution::KeyResult;
-use crate::client::{Client, LONG_TIMEOUT};
+use crate::client::Client;
 use crate::commands::develop::build::{BuildPolicy, resolve_component};
 use crate::compiled_function::CompiledFunction;
 use crate::progress;
 use crate::project::{ProjectKind, is_built_in};
+use crate::upload::download;
 
 /// The number of failures after which the remaining keys are skipped. Each can take 10 ms of fuel.
 const FAILURES_MAX: usize = 1_000;
@@ -42,10 +42,7 @@ impl LocalFunction {
     /// Loads a function that the cluster stores, or the built-in one for `None`.
     pub(super) fn download(client: &Client, digest: Option<Digest>) -> anyhow::Result<LocalFunction> {
         let Some(digest) = digest else { return Ok(LocalFunction::BuiltIn) };
-        let (path, mut bytes) = (DOWNLOAD.target(&digest.to_string(), &()), Vec::new());
-        client
-            .download(&path, LONG_TIMEOUT, &mut bytes)
-            .context("cannot download the current shard function")?;
+        let bytes = download(client, &digest).context("cannot download the current shard function")?;
         LocalFunction::compile(&bytes).context("cannot load the current shard function")
     }
 

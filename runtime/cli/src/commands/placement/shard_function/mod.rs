@@ -5,7 +5,7 @@
 
 mod distribution;
 mod function;
-mod key_file;
+pub(super) mod key_file;
 mod report;
 mod workload;
 
@@ -15,6 +15,7 @@ use anyhow::{Context, ensure};
 use clap::{ArgGroup, Args, Subcommand};
 use shardloom_api::status::STATUS;
 use shardloom_sharding::map::SHARD_COUNT_MAX;
+use shardloom_sharding::pools::{DEFAULT_POOL, Pool};
 
 use self::distribution::Distribution;
 use self::function::LocalFunction;
@@ -64,7 +65,7 @@ struct Trial {
     /// Use the objects of this deployed workload, and count those that would move. Requires the admin role.
     #[arg(long, value_name = "NAME", group = "source")]
     workload: Option<String>,
-    /// Number of shards. Defaults to the cluster's.
+    /// Number of shards. Defaults to that of the workload, or of the pool `default`.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=i64::from(SHARD_COUNT_MAX)))]
     shards: Option<u32>,
 }
@@ -118,14 +119,13 @@ impl Trial {
         let moved = distribution::moves(&before, &results);
         if shard_count != deployed.shard_count {
             distribution.notes.push(format!(
-                "the cluster has {} shards. To change that, restore a backup into a new cluster",
+                "{name} uses {} shards. To change that, grow its pool and run `shardloom reshard {name}`",
                 deployed.shard_count
             ));
         } else if moved.count > 0 {
             distribution.notes.push(format!(
-                "a deploy would reject this function. To move the objects, run `shardloom fence {name}`, and \
-                 run `shardloom backup DIR`, then `shardloom restore DIR --workload {name} \
-                 --shard-function {name}=FILE`"
+                "a deploy would reject this function. To move the objects, run `shardloom reshard {name} \
+                 --shard-function FILE`"
             ));
         }
         distribution.moved = Some(moved);
@@ -134,7 +134,8 @@ impl Trial {
 }
 
 fn cluster_shard_count(global: &Global) -> anyhow::Result<u32> {
-    let shard_count = global.client()?.read(&STATUS)?.value.shard_count;
+    let pools = global.client()?.read(&STATUS)?.value.pool_table();
+    let shard_count = pools.get(DEFAULT_POOL).map_or(0, Pool::shard_count);
     ensure!(shard_count > 0, "the node did not report a shard count");
     Ok(shard_count)
 }

@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use shardloom_api::messages::{self, MessageListQuery};
 use shardloom_api::objects::{self, ObjectListQuery};
+use shardloom_api::status::STATUS;
 use shardloom_api::timers::{self, TimerListQuery};
 use shardloom_api::workloads::SHOW;
 use shardloom_protocol::digest::Digest;
@@ -31,7 +32,9 @@ pub(super) fn read(client: &Client, name: &str) -> anyhow::Result<WorkloadKeys> 
         spec.state_scope == StateScope::Object,
         "{name} uses shard scope, so the cluster does not know its keys: pass them with --keys FILE"
     );
-    ensure!(details.shard_count > 0, "the node did not report the cluster's shard count");
+    let (pools, pool) = (client.read(&STATUS)?.value.pool_table(), spec.pools.fallback());
+    let shard_count = pools.get(pool).map_or(0, |shards| spec.pools.shard_count(pool, shards));
+    ensure!(shard_count > 0, "the node did not report the cluster's shard count");
     let spinner = progress::spinner(format!("listing the keys of {name}"));
     let keys = list_keys(client, name);
     spinner.finish_and_clear();
@@ -39,7 +42,7 @@ pub(super) fn read(client: &Client, name: &str) -> anyhow::Result<WorkloadKeys> 
     ensure!(!keys.is_empty(), "{name} has no objects yet: pass the keys that you expect with --keys FILE");
     keys.sort_unstable();
     keys.dedup();
-    Ok(WorkloadKeys { keys, function: spec.shard_function, shard_count: details.shard_count })
+    Ok(WorkloadKeys { keys, function: spec.shard_function, shard_count })
 }
 
 /// Lists messages and timers before values, because running them may leave only values behind.

@@ -97,7 +97,6 @@ fn map_header(headers: &mut HeaderMap, name: &HeaderName, rewrite: impl Fn(&str)
 #[cfg(test)]
 mod tests {
     use shardloom_protocol::call::HttpTarget;
-
     use shardloom_protocol::operation::Operation;
 
     use super::*;

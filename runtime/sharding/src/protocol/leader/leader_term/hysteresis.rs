@@ -8,11 +8,12 @@ use std::collections::BTreeSet;
 
 use crate::ids::ShardId;
 use crate::map::ShardMap;
-use crate::plan::{Member, PlanSettings, PlannedChange, Reason, plan_with_reasons};
+use crate::plan::{GroupInputs, Groups, Member, PlanSettings, PlannedChange, Reason, plan_with_reasons};
 
 /// The planner's inputs, other than the map and the settings.
 pub(super) struct PlanInputs<'a> {
     pub(super) members: &'a [Member],
+    pub(super) groups: &'a Groups,
     pub(super) weights: &'a [u32],
     pub(super) sizes_mib: Option<&'a [u32]>,
     pub(super) cooling_down: &'a BTreeSet<ShardId>,
@@ -26,17 +27,22 @@ impl PlanInputs<'_> {
         settings: &PlanSettings,
         is_rebalancing: bool,
     ) -> Vec<PlannedChange> {
-        let plan = |settings: &PlanSettings| {
-            plan_with_reasons(map, self.members, self.weights, self.sizes_mib, settings, self.cooling_down)
-        };
-        if !is_rebalancing {
-            let planned_changes = plan(settings);
-            if !has_rebalancing_moves(&planned_changes) {
-                return planned_changes;
-            }
-        }
-        plan(&PlanSettings { threshold_percent: settings.threshold_percent / 2, ..*settings })
+        let PlanInputs { members, groups, weights, sizes_mib, cooling_down } = *self;
+        let whole = GroupInputs { map, members, weights, sizes_mib, settings: *settings, cooling_down };
+        groups.plan(&whole, |group| plan_group(group, is_rebalancing))
     }
+}
+
+fn plan_group(group: &GroupInputs<'_>, is_rebalancing: bool) -> Vec<PlannedChange> {
+    let GroupInputs { map, members, weights, sizes_mib, settings, cooling_down } = *group;
+    let plan = |settings| plan_with_reasons(map, members, weights, sizes_mib, &settings, cooling_down);
+    if !is_rebalancing {
+        let planned_changes = plan(settings);
+        if !has_rebalancing_moves(&planned_changes) {
+            return planned_changes;
+        }
+    }
+    plan(PlanSettings { threshold_percent: settings.threshold_percent / 2, ..settings })
 }
 
 /// Whether the plan contains rebalancing moves.

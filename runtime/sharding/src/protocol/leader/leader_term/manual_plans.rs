@@ -6,13 +6,6 @@
 
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::change::Change;
-use crate::ids::{DiskId, NodeId, Replica, ShardId};
-use crate::map::ShardMap;
-use crate::plan::{
-    EligibleNodes, Member, MemberStatus, NodeBalance, PlanSettings, PlannedChange, Zone, balance,
-};
-
 use super::super::super::control::ShardControl;
 use super::super::super::rules::Rules;
 use super::super::super::timing::Time;
@@ -22,6 +15,12 @@ use super::super::preview::{
 };
 use super::hysteresis::PlanInputs;
 use super::{LeaderConfig, LeaderTerm};
+use crate::change::Change;
+use crate::ids::{DiskId, NodeId, Replica, ShardId};
+use crate::map::ShardMap;
+use crate::plan::{
+    EligibleNodes, Member, MemberStatus, NodeBalance, PlanSettings, PlannedChange, Zone, balance,
+};
 
 /// Maximum number of plans that a leader retains. Operators look at one or two, and each may list every
 /// shard.
@@ -112,7 +111,9 @@ impl LeaderTerm {
                 }
                 let map = control.committed();
                 let eligible = EligibleNodes::new(map, &self.effective_members(config, now));
-                let is_valid = |planned_change: &PlannedChange| eligible.accepts(map, &planned_change.change);
+                let is_valid = |PlannedChange { change, .. }: &PlannedChange| {
+                    eligible.accepts(map, change) && config.groups.permit(map, change)
+                };
                 if saved_plan.map_digest != map_digest(control) || !saved_plan.planned.iter().all(is_valid) {
                     return Err(PlanRejection::MapChanged(id));
                 }
@@ -164,8 +165,13 @@ impl LeaderTerm {
             return Err(PlanRejection::WrongWeights);
         }
         let before = self.projected_map(control).unwrap_or_else(|| control.committed().clone());
-        let inputs =
-            PlanInputs { members: &members, weights, sizes_mib: self.sizes.planned_mib(), cooling_down };
+        let inputs = PlanInputs {
+            members: &members,
+            groups: &config.groups,
+            weights,
+            sizes_mib: self.sizes.planned_mib(),
+            cooling_down,
+        };
         let mut planned_changes = inputs.plan(&before, settings, self.is_rebalancing);
         planned_changes.retain(|planned_changes| {
             let shard = planned_changes.change.shard;

@@ -1,11 +1,6 @@
 //! Decides what the leader proposes. Urgent changes are proposed immediately, and planned changes after their
 //! new replicas have caught up.
 
-use crate::change::{Change, Replicas};
-use crate::ids::{NodeId, Replica, ShardId};
-use crate::map::ShardMap;
-use crate::plan::{Member, MemberStatus, PlanSettings};
-
 use super::super::super::control::{Assignment, ShardControl};
 use super::super::super::quorum::{seal_quorum, write_quorum};
 use super::super::super::rules::Rules;
@@ -14,6 +9,10 @@ use super::super::failover::{OwnerFault, ShardFailover, count_live, eligible_own
 use super::super::{Alarm, LeaderCommand, RebalancingMode};
 use super::hysteresis::PlanInputs;
 use super::{LeaderConfig, LeaderTerm};
+use crate::change::{Change, Replicas};
+use crate::ids::{NodeId, Replica, ShardId};
+use crate::map::ShardMap;
+use crate::plan::{Member, MemberStatus, PlanSettings};
 
 /// The findings of a scan.
 #[derive(Default)]
@@ -50,6 +49,12 @@ impl LeaderTerm {
         let (nodes, live) = (&self.nodes, &self.last_scan.live);
         self.moves
             .prune(|replica| live.binary_search(&replica.node).is_ok() && nodes.is_current_disk(replica));
+        // A node may have lost its labels while it received a copy.
+        let outdated =
+            self.moves.changes().filter(|change| !config.groups.permit(control.committed(), change));
+        for shard in Vec::from_iter(outdated.map(|change| change.shard)) {
+            self.moves.supersede(shard);
+        }
         if changes.is_empty() {
             self.queue_moves(config, now, control, &members);
         }
@@ -131,16 +136,28 @@ impl LeaderTerm {
         }
         let cooling_down = self.cooldowns.active(now, config.settings.timing.cool_down);
         let (weights, sizes_mib) = (&config.weights[..], self.sizes.planned_mib());
-        let inputs = PlanInputs { members, weights, sizes_mib, cooling_down: &cooling_down };
+        let inputs =
+            PlanInputs { members, groups: &config.groups, weights, sizes_mib, cooling_down: &cooling_down };
         let planned_changes =
             inputs.plan(control.committed(), &self.automatic_settings(config), self.is_rebalancing);
         let eligible = eligible_owners(members);
         let mut changes = Vec::new();
         for (shard, survivors) in urgent {
+            let Some(constraints) = config.groups.constraints(shard) else { continue };
             let fault = self.owner_fault(shard);
-            let failover = ShardFailover::new(control, shard, &planned_changes, fault, survivors, &eligible);
+            let failover = ShardFailover::new(
+                control,
+                shard,
+                &planned_changes,
+                fault,
+                survivors,
+                &eligible,
+                &constraints.outside,
+            );
             let is_live = |replica: Replica| self.is_replica_live(replica);
-            let is_last_resort = |node: NodeId| self.nodes.is_full(node) || config.is_excluded(node);
+            let is_last_resort = |node: NodeId| {
+                self.nodes.is_full(node) || config.is_excluded(node) || constraints.ineligible.contains(&node)
+            };
             match failover.choose(&is_live, is_last_resort, |node| self.retries.was_stuck(shard, node)) {
                 Some(change) => {
                     self.retries.record_attempt(shard, now, fault);
@@ -236,7 +253,7 @@ impl LeaderTerm {
     /// that are unreachable, shutting down or full.
     pub(super) fn effective_members<R: Rules>(&self, config: &LeaderConfig<R>, now: Time) -> Vec<Member> {
         let timing = &config.settings.timing;
-        let replaced_nodes = self.nodes.replaced(&config.members, now, timing);
+        let replaced_nodes = self.nodes.replaced(&config.members, &config.groups, now, timing);
         let adjust = |member: &Member| {
             let node = member.replica.node;
             let since_renewal = now.since(self.nodes.last_renewal(node));

@@ -5,16 +5,15 @@
 
 use std::time::Duration;
 
-use crate::change::Change;
-use crate::ids::{NodeId, Replica};
-use crate::plan::{EligibleNodes, Member, PlanSettings, PlannedChange};
-
 use super::super::super::control::ShardControl;
 use super::super::super::rules::Rules;
 use super::super::super::timing::Time;
 use super::super::MoveTotals;
 use super::hysteresis::{PlanInputs, has_rebalancing_moves};
 use super::{LeaderConfig, LeaderTerm};
+use crate::change::Change;
+use crate::ids::{NodeId, Replica};
+use crate::plan::{EligibleNodes, Member, PlanSettings, PlannedChange};
 
 /// The maximum age of a plan. A new plan picks up the shards whose cooldown has expired.
 const PLAN_AGE_MAX: Duration = Duration::from_secs(5);
@@ -72,6 +71,7 @@ impl LeaderTerm {
             let new_owner = change.replicas.iter().find(|replica| replica.node == change.owner);
             control.pending(change.shard).is_none()
                 && change.base == control.committed().epoch(change.shard)
+                && config.groups.permit(control.committed(), change)
                 && old_owner.is_some_and(is_live)
                 && new_owner.is_some_and(|new_owner| is_live(*new_owner))
         };
@@ -82,7 +82,8 @@ impl LeaderTerm {
         }
         let cooling_down = self.cooldowns.active(now, config.settings.timing.cool_down);
         let (weights, sizes_mib) = (&config.weights[..], self.sizes.planned_mib());
-        let inputs = PlanInputs { members, weights, sizes_mib, cooling_down: &cooling_down };
+        let inputs =
+            PlanInputs { members, groups: &config.groups, weights, sizes_mib, cooling_down: &cooling_down };
         let projected_map = self.projected_map(control);
         let map = projected_map.as_ref().unwrap_or(control.committed());
         let planned_changes = inputs.plan(map, &settings, self.is_rebalancing);

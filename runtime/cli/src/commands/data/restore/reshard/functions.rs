@@ -6,14 +6,16 @@ use std::path::{self, PathBuf};
 use std::str::FromStr;
 
 use anyhow::{Context, ensure};
+use shardloom_host::LoadedLayout;
 use shardloom_objects::StateError;
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::{DEFAULT_POOLS, Layout};
 use shardloom_sharding::ids::ShardId;
-use shardloom_sharding::key::shard_of_str;
+use shardloom_sharding::pools::Pools;
 
 use crate::commands::data::restore::steps::VerifiedBackup;
 use crate::commands::develop::build::{BuildPolicy, resolve_component};
-use crate::compiled_function::CompiledFunction;
+use crate::compiled_function::CompiledLayout;
 use crate::project::ProjectKind;
 
 /// The start of the option, as an operation records it.
@@ -57,54 +59,61 @@ impl FunctionOverride {
     }
 }
 
-/// Runs the shard functions of a backup's workloads. Each is compiled when it is first needed.
+/// Places the keys of a backup's workloads. A workload's functions are compiled when they are first needed.
 pub(super) struct ShardFunctions<'a> {
     backup: &'a VerifiedBackup,
-    by_workload: BTreeMap<String, Option<Digest>>,
-    compiled: BTreeMap<Digest, OnceCell<Result<CompiledFunction, String>>>,
-    shard_count: u32,
+    pools: &'a Pools,
+    layouts: BTreeMap<String, Layout>,
+    /// By shard function and pool function.
+    compiled: BTreeMap<[Option<Digest>; 2], OnceCell<Result<CompiledLayout, String>>>,
 }
 
 impl<'a> ShardFunctions<'a> {
     /// Fails if a function that is not from the backup is invalid, even if no key needs it.
     pub(super) fn load(
         backup: &'a VerifiedBackup,
-        by_workload: BTreeMap<String, Option<Digest>>,
-        shard_count: u32,
+        layouts: BTreeMap<String, Layout>,
+        pools: &'a Pools,
     ) -> anyhow::Result<ShardFunctions<'a>> {
-        let compiled = by_workload.values().flatten().map(|digest| (*digest, OnceCell::new())).collect();
-        let functions = ShardFunctions { backup, by_workload, compiled, shard_count };
-        for (workload, digest) in &functions.by_workload {
-            if let Some(digest) = digest.filter(|digest| backup.added_components.contains_key(digest)) {
-                functions.function(workload, &digest)?;
+        let compiled = layouts.values().map(|layout| (digests(layout), OnceCell::new())).collect();
+        let functions = ShardFunctions { backup, pools, layouts, compiled };
+        for (workload, layout) in &functions.layouts {
+            if layout.as_ref().components().any(|digest| backup.added_components.contains_key(&digest)) {
+                functions.compiled(workload, layout)?;
             }
         }
         Ok(functions)
     }
 
-    /// Returns the new shard of a key. A workload that the backup does not know has the built-in function.
+    /// Returns the new shard of a key. A workload that the backup does not know has the default layout.
     pub(super) fn shard_of(&self, workload: &str, key: &str) -> Result<ShardId, StateError> {
-        let Some(Some(digest)) = self.by_workload.get(workload) else {
-            return Ok(shard_of_str(key, self.shard_count));
+        let shard = match self.layouts.get(workload) {
+            Some(layout) => {
+                self.compiled(workload, layout)?.functions.shard_of(&layout.pools, self.pools, key)
+            }
+            None => LoadedLayout::default().shard_of(&DEFAULT_POOLS, self.pools, key),
         };
-        let shard = self.function(workload, digest)?.function.shard_of(key, self.shard_count);
-        shard.map(ShardId).map_err(|error| {
-            StateError::new(format!(
-                "key {key:?} of {workload} has no shard: {error}. Choose another function with --shard-function"
-            ))
+        shard.map_err(|error| {
+            let has_function =
+                self.layouts.get(workload).is_some_and(|layout| layout.shard_function.is_some());
+            let advice = if has_function { ". Choose another function with --shard-function" } else { "" };
+            StateError::new(format!("key {key:?} of {workload} has no shard: {error}{advice}"))
         })
     }
 
-    fn function(&self, workload: &str, digest: &Digest) -> Result<&CompiledFunction, StateError> {
-        let load = || {
-            let bytes = self.backup.component(digest)?;
-            CompiledFunction::compile(
-                &bytes.context("the backup does not contain it; specify it with --shard-function")?,
-            )
+    fn compiled(&self, workload: &str, layout: &Layout) -> Result<&CompiledLayout, StateError> {
+        let read = |digest| {
+            self.backup
+                .component(&digest)?
+                .context("the backup does not contain it; specify it with --shard-function")
         };
-        let function = self.compiled[digest].get_or_init(|| load().map_err(|error| format!("{error:#}")));
+        let compile = || CompiledLayout::compile(layout.as_ref(), read).map_err(|error| format!("{error:#}"));
         let load_error =
             |error| StateError::new(format!("cannot load the shard function of {workload}: {error}"));
-        function.as_ref().map_err(load_error)
+        self.compiled[&digests(layout)].get_or_init(compile).as_ref().map_err(load_error)
     }
+}
+
+fn digests(layout: &Layout) -> [Option<Digest>; 2] {
+    [layout.shard_function, layout.pools.function]
 }

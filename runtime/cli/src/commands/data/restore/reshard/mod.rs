@@ -1,16 +1,19 @@
-//! Prepares a backup for a cluster with another shard count, or for other shard functions.
+//! Prepares a backup for a cluster with other pools or shard counts, or for other shard functions.
 //!
 //! [`shardloom_objects::reshard`] decides where each row goes. All of this runs before the restore begins,
 //! and changes neither the cluster nor the backup directory.
 
 mod functions;
+mod layouts;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
+use functions::ShardFunctions;
+pub(crate) use functions::{FUNCTION_OPTION, FunctionOverride};
 use sha2::{Digest as _, Sha256};
 use shardloom_api::status::STATUS;
-use shardloom_api::workloads::LIST;
+use shardloom_api::workloads::{LIST, Workload};
 use shardloom_backup::files::RowSink;
 use shardloom_backup::parallel::map_shards;
 use shardloom_backup::sent_messages;
@@ -19,20 +22,20 @@ use shardloom_objects::reshard::{
     FullestShard, KeyMovement, ReshardPlan, SplitSummary, Splitter, merge_shard,
 };
 use shardloom_protocol::digest::Digest;
+use shardloom_protocol::layout::{Layout, PoolLayout, unknown_pool};
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::canary;
 use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::map::ShardMap;
 
-use super::selector::function_of;
+use self::layouts::PoolChange;
 use super::spool::Spool;
 use super::steps::VerifiedBackup;
 use crate::client::Client;
 use crate::commands::data::backup::contents::ShardSummary;
+use crate::upload::download;
 use crate::{output, progress};
-use functions::ShardFunctions;
-pub(crate) use functions::{FUNCTION_OPTION, FunctionOverride};
 
 /// Bits of the origin of renamed messages. It is smaller than nearly all origins of restores, so that a later
 /// backup and restore still delivers these messages before newer ones.
@@ -40,8 +43,8 @@ const ORIGIN_BITS: u32 = 40;
 
 type Workloads = BTreeMap<String, SavedWorkloadState>;
 
-/// Adapts `backup` and `names`, the workloads to restore, to the cluster's shard count and to `overrides`.
-/// Does nothing if the count is the same and there are no overrides.
+/// Adapts `backup` and `names`, the workloads to restore, to the cluster's pools and to `overrides`.
+/// Leaves the rows alone if the shard count is the same and no key moves.
 pub(crate) fn prepare(
     client: &Client,
     backup: &mut VerifiedBackup,
@@ -50,44 +53,76 @@ pub(crate) fn prepare(
 ) -> anyhow::Result<()> {
     let status = client.read(&STATUS)?.value;
     ensure!(status.shard_count > 0, "the node did not report the cluster's shard count");
-    if status.shard_count == backup.shard_count() && overrides.is_empty() {
-        return Ok(());
-    }
     let (original, origin) = (backup.names(), origin(backup.digest, status.shard_count));
     apply_overrides(backup, names, overrides).context("nothing was changed")?;
-    let movement = |(name, saved): (&String, &SavedWorkloadState)| {
-        let functions = (original.get(name).and_then(function_of), function_of(saved));
-        let movement = match functions {
-            (old, new) if old == new && status.shard_count == backup.shard_count() => KeyMovement::None,
-            (None, None) => KeyMovement::Rescaled,
-            _ => KeyMovement::Arbitrary,
-        };
-        (name.clone(), movement)
+    let pools = PoolChange { old: backup.manifest.pools(), new: status.pool_table() };
+    let deployed = client.read(&LIST)?.value;
+    let adapt = |name: &str, saved: &SavedWorkloadState| {
+        pools.adapt(saved.layout(), deployed_pools(&deployed, name, saved))
     };
+
+    let mut movements = BTreeMap::new();
+    for (name, saved) in names.iter_mut() {
+        let layout = adapt(name, saved);
+        if let Some(missing) =
+            layout.pools.named_pools().into_iter().find(|pool| pools.new.get(pool).is_none())
+        {
+            bail!("cannot restore {name}: {}. Nothing was changed", unknown_pool(missing));
+        }
+        if let Some(digest) =
+            layout.pools.function.filter(|digest| saved.layout().pools.function != Some(*digest))
+        {
+            backup.added_components.insert(digest, download(client, &digest)?);
+        }
+        saved.set_layout(&layout);
+        let old = original.get(name).unwrap_or(saved).layout();
+        let shards = saved.layout().pools.shards(&pools.new);
+        let movement = pools.movement(old, saved.layout());
+        if movement != KeyMovement::None && shards != old.pools.shards(&pools.old) {
+            choose_canary_shards(name, saved, &shards, status.shard_count);
+        }
+        movements.insert(name.clone(), movement);
+    }
+    let is_unmoved = movements.values().all(|movement| *movement == KeyMovement::None);
+    if is_unmoved && status.shard_count == backup.shard_count() && overrides.is_empty() {
+        return Ok(());
+    }
+    // Messages can go to workloads that are not restored.
+    let mut layouts =
+        BTreeMap::from_iter(original.iter().map(|(name, saved)| (name.clone(), adapt(name, saved))));
+    layouts.extend(names.iter().map(|(name, saved)| (name.clone(), saved.layout().to_layout())));
     let plan = ReshardPlan {
-        old_shard_count: backup.shard_count(),
-        new_shard_count: status.shard_count,
-        workloads: names.iter().map(movement).collect(),
+        old_pools: pools.old,
+        new_pools: pools.new,
+        workloads: movements,
         is_same_cluster: status.cluster_id == backup.manifest.cluster,
         origin,
     };
     check_scopes(backup, names, &plan)?;
-    if plan.new_shard_count != plan.old_shard_count {
-        choose_canary_shards(names, plan.new_shard_count);
-    }
-    // Messages can go to workloads that are not restored.
-    let functions = original.iter().chain(&*names).map(|(name, saved)| (name.clone(), function_of(saved)));
-    let functions = functions.collect();
-    reshard(client, backup, names, plan, functions).context("cannot move the objects; nothing was changed")
+    reshard(client, backup, names, plan, layouts).context("cannot move the objects; nothing was changed")
+}
+
+/// Returns the pools of the deployed workload, unless the saved one is of another kind.
+fn deployed_pools<'a>(
+    deployed: &'a [Workload],
+    name: &str,
+    saved: &SavedWorkloadState,
+) -> Option<&'a PoolLayout> {
+    let is_gateway = matches!(saved, SavedWorkloadState::Deployed(saved) if saved.running().any(|version| version.spec.is_gateway()));
+    let spec = &deployed.iter().find(|workload| workload.name == name)?.spec;
+    (!is_gateway && !spec.is_gateway() && spec.state_scope == scope_of(saved)).then_some(&spec.pools)
 }
 
 /// Returns the workloads of the backup whose keys are on other shards in the cluster.
 pub(crate) fn moved_since(client: &Client, backup: &VerifiedBackup) -> anyhow::Result<BTreeSet<String>> {
-    let is_rescaled = client.read(&STATUS)?.value.shard_count != backup.manifest.shard_count;
+    let pools = PoolChange { old: backup.manifest.pools(), new: client.read(&STATUS)?.value.pool_table() };
     let deployed = client.read(&LIST)?.value;
     let has_moved = |(name, saved): &(String, SavedWorkloadState)| {
         let current = deployed.iter().find(|workload| workload.name == *name);
-        is_rescaled || current.is_some_and(|workload| workload.spec.shard_function != function_of(saved))
+        let mut layout = pools.adapt(saved.layout(), current.map(|workload| &workload.spec.pools));
+        layout.shard_function =
+            current.map_or(layout.shard_function, |workload| workload.spec.shard_function);
+        pools.movement(saved.layout(), layout.as_ref()) != KeyMovement::None
     };
     Ok(backup.names().into_iter().filter(has_moved).map(|(name, _)| name).collect())
 }
@@ -97,7 +132,7 @@ pub(super) fn changed_functions(client: &Client, names: &Workloads) -> anyhow::R
     let deployed = client.read(&LIST)?.value.into_iter().filter(|workload| {
         names.get(&workload.name).is_some_and(|saved| {
             matches!(saved, SavedWorkloadState::Deployed(_))
-                && function_of(saved) != workload.spec.shard_function
+                && saved.layout().shard_function != workload.spec.shard_function
         })
     });
     Ok(deployed.map(|workload| workload.name).collect())
@@ -147,13 +182,15 @@ fn apply_overrides(
 fn check_scopes(backup: &VerifiedBackup, names: &Workloads, plan: &ReshardPlan) -> anyhow::Result<()> {
     let is_stuck = |name: &&str| {
         let has_rows = backup.contents.iter().any(|shard| shard.names.contains(*name));
-        plan.moves(name) && has_rows && scope_of(&names[*name]) == StateScope::Shard
+        plan.divides(name) && has_rows && scope_of(&names[*name]) == StateScope::Shard
     };
     let (stuck, others): (Vec<&str>, Vec<&str>) = names.keys().map(String::as_str).partition(is_stuck);
-    if stuck.is_empty() {
+    let Some(KeyMovement::ByKey { old, new }) = stuck.first().and_then(|name| plan.workloads.get(*name))
+    else {
         return Ok(());
-    }
-    let (old, new, stuck) = (plan.old_shard_count, plan.new_shard_count, stuck.join(", "));
+    };
+    let (old, new) = (old.pools.shards(&plan.old_pools).len(), new.pools.shards(&plan.new_pools).len());
+    let stuck = stuck.join(", ");
     let mut message = match old == new {
         true => format!("cannot change the shard function of {stuck}"),
         false => format!("cannot restore {stuck}: the backup has {old} shards, but the cluster has {new}"),
@@ -171,15 +208,14 @@ fn check_scopes(backup: &VerifiedBackup, names: &Workloads, plan: &ReshardPlan) 
     )
 }
 
-/// Gives each canary the same share of the new shards.
-fn choose_canary_shards(names: &mut Workloads, shard_count: u32) {
-    for (name, saved) in names {
-        if let SavedWorkloadState::Deployed(workload) = saved
-            && let Some(canary) = &mut workload.canary
-        {
-            // Ignore the current owners, so that a resumed restore chooses the same shards.
-            canary.shards = canary::choose(&ShardMap::new(shard_count), canary.share, name, canary.version);
-        }
+/// Gives a canary the same share of the new shards.
+fn choose_canary_shards(name: &str, saved: &mut SavedWorkloadState, shards: &[ShardId], shard_count: u32) {
+    if let SavedWorkloadState::Deployed(workload) = saved
+        && let Some(canary) = &mut workload.canary
+    {
+        // Ignore the current owners, so that a resumed restore chooses the same shards.
+        canary.shards =
+            canary::choose(&ShardMap::new(shard_count), shards, canary.share, name, canary.version);
     }
 }
 
@@ -189,11 +225,11 @@ fn reshard(
     backup: &mut VerifiedBackup,
     names: &Workloads,
     plan: ReshardPlan,
-    functions: BTreeMap<String, Option<Digest>>,
+    layouts: BTreeMap<String, Layout>,
 ) -> anyhow::Result<()> {
-    let (spool, summary) = split(backup, &plan, functions)?;
+    let (spool, summary) = split(backup, &plan, layouts)?;
     check_sizes(client, names, &summary.fullest)?;
-    let shard_count = plan.new_shard_count;
+    let shard_count = plan.new_pools.shard_count();
     let merge = move |shard: u32, sink: &mut RowSink<'_>| {
         merge_shard(&plan, &|staged| spool.read(shard, staged), sink)
     };
@@ -221,16 +257,16 @@ fn reshard(
 fn split(
     backup: &VerifiedBackup,
     plan: &ReshardPlan,
-    functions: BTreeMap<String, Option<Digest>>,
+    layouts: BTreeMap<String, Layout>,
 ) -> anyhow::Result<(Spool, SplitSummary)> {
-    let functions = ShardFunctions::load(backup, functions, plan.new_shard_count)?;
+    let functions = ShardFunctions::load(backup, layouts, &plan.new_pools)?;
     let marks = sent_messages::delivery_marks(&*backup.files, &backup.manifest.shards)?;
     let lookup = |workload: &str, key: &str| functions.shard_of(workload, key);
     let mut splitter = Splitter::new(plan, &lookup, &marks);
-    let mut spool = Spool::create(plan.new_shard_count)?;
+    let mut spool = Spool::create(plan.new_pools.shard_count())?;
     let mut stage = |shard: ShardId, row| spool.push(shard.0, &row);
-    let bar = progress::count("shards split", u64::from(plan.old_shard_count));
-    let split_result = (0..plan.old_shard_count).try_for_each(|shard| {
+    let bar = progress::count("shards split", u64::from(plan.old_pools.shard_count()));
+    let split_result = (0..plan.old_pools.shard_count()).try_for_each(|shard| {
         bar.inc(1);
         splitter.split_shard(ShardId(shard), &|sink| backup.rows(shard, sink), &mut stage)
     });

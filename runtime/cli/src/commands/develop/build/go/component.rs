@@ -16,7 +16,9 @@ use crate::project::ProjectKind;
 pub(super) fn from_module(module: &[u8], world: &str, kind: ProjectKind) -> anyhow::Result<Vec<u8>> {
     let adapter = match kind {
         ProjectKind::Workload => Cow::Borrowed(WASI_SNAPSHOT_PREVIEW1_REACTOR_ADAPTER),
-        ProjectKind::ShardFunction | ProjectKind::Weigher => Cow::Owned(wasi_stubs::adapter(module)?),
+        ProjectKind::ShardFunction | ProjectKind::PoolFunction | ProjectKind::Weigher => {
+            Cow::Owned(wasi_stubs::adapter(module)?)
+        }
     };
     let mut module = realloc::add(module)?;
     let wit = tempfile::tempdir().context("cannot create a temporary directory for the WIT files")?;

@@ -20,7 +20,7 @@ pub(super) fn add(module: &[u8]) -> anyhow::Result<Vec<u8>> {
     let info = ModuleInfo::parse(module)?;
     let arena_address = info.arena_address.context(
         "the module does not use the Shardloom SDK; register a function with shardloom/shard, shardloom/web, \
-         shardloom/shardfunction or shardloom/weigher",
+         shardloom/shardfunction, shardloom/poolfunction or shardloom/weigher",
     )?;
     let mut types = TypeSection::new();
     types.ty().function([ValType::I32; 4], [ValType::I32]);

@@ -19,7 +19,7 @@ const HEADER_NAMES: [&str; 4] = ["key", "keys", "id", "name"];
 
 /// A column of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Column {
+pub(crate) enum Column {
     Name(String),
     /// Starts at 0.
     Index(usize),
@@ -40,21 +40,21 @@ impl FromStr for Column {
 
 /// The user's description of a key file.
 #[derive(Debug, Default)]
-pub(super) struct KeyFormat {
-    pub(super) column: Option<Column>,
-    pub(super) has_header: Option<bool>,
+pub(crate) struct KeyFormat {
+    pub(crate) column: Option<Column>,
+    pub(crate) has_header: Option<bool>,
 }
 
 /// The contents of a key file.
 #[derive(Debug, Default)]
-pub(super) struct KeyList {
+pub(crate) struct KeyList {
     /// Sorted and distinct, once the whole file is read.
-    pub(super) keys: Vec<String>,
-    pub(super) notes: Vec<String>,
+    pub(crate) keys: Vec<String>,
+    pub(crate) notes: Vec<String>,
 }
 
 /// Reads a file, or standard input for `-`. Fails if it contains no key.
-pub(super) fn read(path: &Path, format: &KeyFormat) -> anyhow::Result<KeyList> {
+pub(crate) fn read(path: &Path, format: &KeyFormat) -> anyhow::Result<KeyList> {
     let is_stdin = path.as_os_str() == "-";
     let read_keys = || {
         let input: Box<dyn Read> =

@@ -1,0 +1,171 @@
+//! Plans a map that is divided into pools.
+//!
+//! Pools with equal constraints form a group and are planned together, so that small pools spread out. The
+//! planner sees only the group's shards, and treats the members outside the group as draining.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+
+use super::{Member, MemberStatus, PlanSettings, PlannedChange, Reason};
+use crate::change::Change;
+use crate::ids::{NodeId, ShardId};
+use crate::map::ShardMap;
+
+/// The constraints on the nodes of some shards.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Constraints {
+    /// The members that lack the pool's labels. They get neither replicas nor ownership.
+    pub outside: BTreeSet<NodeId>,
+    /// The members that lack a label which one of the pool's workloads requires of owners.
+    pub ineligible: BTreeSet<NodeId>,
+    /// `None` follows the cluster's setting.
+    pub replicas: Option<u8>,
+}
+
+impl Constraints {
+    /// Returns whether a change gives nothing new to a node outside the pool. Such a node keeps what it has
+    /// until another can take it.
+    pub fn permit(&self, map: &ShardMap, change: &Change) -> bool {
+        change.additions(map).all(|node| !self.outside.contains(&node))
+    }
+
+    /// Returns the members as the planner sees them in this group.
+    pub(crate) fn apply(&self, members: &[Member]) -> Vec<Member> {
+        let adjust = |member: &Member| match member.status {
+            MemberStatus::Lost | MemberStatus::Unreachable if self.outside.contains(&member.replica.node) => {
+                Member { capacity: 0, ..*member }
+            }
+            _ if self.outside.contains(&member.replica.node) => {
+                Member { capacity: 0, status: MemberStatus::Draining, ..*member }
+            }
+            MemberStatus::Live if self.ineligible.contains(&member.replica.node) => {
+                Member { status: MemberStatus::Ineligible, ..*member }
+            }
+            _ => *member,
+        };
+        members.iter().map(adjust).collect()
+    }
+}
+
+/// Shards with equal constraints.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Group {
+    /// In ascending order.
+    pub ranges: Vec<Range<u32>>,
+    pub constraints: Constraints,
+}
+
+/// The groups of a map. By default, all shards are in one group without constraints.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Groups(Vec<Group>);
+
+impl Default for Groups {
+    fn default() -> Groups {
+        Groups::new([(0..u32::MAX, Constraints::default())])
+    }
+}
+
+/// The inputs of a plan for one group. Shards are numbered within the group.
+pub struct GroupInputs<'a> {
+    pub map: &'a ShardMap,
+    pub members: &'a [Member],
+    pub weights: &'a [u32],
+    pub sizes_mib: Option<&'a [u32]>,
+    pub settings: PlanSettings,
+    pub cooling_down: &'a BTreeSet<ShardId>,
+}
+
+impl Groups {
+    pub fn new(ranges: impl IntoIterator<Item = (Range<u32>, Constraints)>) -> Groups {
+        let mut ranges = Vec::from_iter(ranges);
+        ranges.sort_by(|a, b| (&a.1, a.0.start).cmp(&(&b.1, b.0.start)));
+        let group = |equal: &[(Range<u32>, Constraints)]| Group {
+            ranges: equal.iter().map(|(range, _)| range.clone()).collect(),
+            constraints: equal[0].1.clone(),
+        };
+        Groups(ranges.chunk_by(|a, b| a.1 == b.1).map(group).collect())
+    }
+
+    /// Returns the constraints on a shard, or `None` if the map has grown since the groups were made.
+    pub fn constraints(&self, shard: ShardId) -> Option<&Constraints> {
+        let has_shard = |group: &&Group| group.ranges.iter().any(|range| range.contains(&shard.0));
+        self.0.iter().find(has_shard).map(|group| &group.constraints)
+    }
+
+    /// Like [`Constraints::permit`], in the group of the change's shard.
+    pub fn permit(&self, map: &ShardMap, change: &Change) -> bool {
+        self.constraints(change.shard).is_some_and(|constraints| constraints.permit(map, change))
+    }
+
+    /// Returns whether `new` belongs to every group that `old` belongs to.
+    pub fn can_replace(&self, new: NodeId, old: NodeId) -> bool {
+        let mut outsiders = self.0.iter().map(|group| &group.constraints.outside);
+        outsiders.all(|outside| outside.contains(&old) || !outside.contains(&new))
+    }
+
+    /// Calls `plan` for each group, and returns all changes in shard order.
+    pub fn plan(
+        &self,
+        whole: &GroupInputs<'_>,
+        plan: impl Fn(&GroupInputs<'_>) -> Vec<PlannedChange>,
+    ) -> Vec<PlannedChange> {
+        let mut all_changes = Vec::new();
+        for Group { ranges, constraints } in &self.0 {
+            let shard_count = whole.map.shard_count();
+            let shards = ranges.iter().flat_map(|range| range.start..range.end.min(shard_count));
+            let shards = Vec::from_iter(shards.map(ShardId));
+            let replicas = constraints.replicas.unwrap_or(whole.settings.replicas);
+            let settings = PlanSettings { replicas, ..whole.settings };
+            let members = constraints.apply(whole.members);
+            let inputs = GroupInputs { members: &members, settings, ..*whole };
+            let mut changes = match shards.len() == shard_count as usize {
+                true => plan(&inputs),
+                false => plan_part(&inputs, &shards, &plan),
+            };
+            if !constraints.outside.is_empty() {
+                changes.retain(|planned| constraints.permit(whole.map, &planned.change));
+                for planned in &mut changes {
+                    if let Reason::NodeDrains(node) = planned.reason
+                        && constraints.outside.contains(&node)
+                    {
+                        planned.reason = Reason::LabelMissing(node);
+                    }
+                }
+            }
+            all_changes.append(&mut changes);
+        }
+        // The stable sort merges the sorted runs.
+        all_changes.sort_by_key(|planned| planned.change.shard);
+        all_changes
+    }
+}
+
+/// Plans only `shards`, which are in ascending order.
+fn plan_part(
+    whole: &GroupInputs<'_>,
+    shards: &[ShardId],
+    plan: impl Fn(&GroupInputs<'_>) -> Vec<PlannedChange>,
+) -> Vec<PlannedChange> {
+    // Missing entries stay missing, because they come last.
+    let select =
+        |values: &[u32]| Vec::from_iter(shards.iter().map_while(|shard| values.get(shard.index()).copied()));
+    let (weights, sizes_mib) = (select(whole.weights), whole.sizes_mib.map(select));
+    let cooling_down = whole.cooling_down.iter().filter_map(|shard| shards.binary_search(shard).ok());
+    let map = whole.map.select(shards);
+    let holders = map.holders();
+    let is_involved = |member: &&Member| {
+        member.capacity > 0 || holders.binary_search_by_key(&member.replica, |holder| holder.replica).is_ok()
+    };
+    let mut changes = plan(&GroupInputs {
+        map: &map,
+        members: &Vec::from_iter(whole.members.iter().filter(is_involved).copied()),
+        weights: &weights,
+        sizes_mib: sizes_mib.as_deref(),
+        settings: whole.settings,
+        cooling_down: &cooling_down.map(|index| ShardId(index as u32)).collect(),
+    });
+    for planned in &mut changes {
+        planned.change.shard = shards[planned.change.shard.index()];
+    }
+    changes
+}
