@@ -71,6 +71,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
         setting
     };
     let function = upload("by-tenant").await;
+    assert_eq!(client.admin("PUT", "/v1/pools/other", br#"{"shard_count": 2}"#).await.status, 200);
     let handshake = [
         ("connection", "upgrade"),
         ("upgrade", "websocket"),
@@ -82,7 +83,7 @@ async fn all_cases(client: &Client) -> Vec<(&'static str, SettingCase)> {
         component:
             case(&faulty, &json!({ "component": posted_manifest["component"] }), Visible(call("ok", ""), "no method")),
         shard_function: inherited(&faulty, "shard_function", Value::Null, json!(function)),
-        pools: inherited(&posted_manifest, "pools", json!({}), json!({ "prefixes": { "a": "default" } })),
+        pools: inherited(&faulty, "pools", json!({}), json!({ "pool": "other" })),
         config: case(&faulty, &json!({ "config": { "word": "loud" } }), Visible(call("config", ""), "loud")),
         limits: case(
             &faulty,

@@ -144,7 +144,7 @@ async fn cluster_status_matches_contract() {
         shards[1],
         serde_json::json!({
             "shard": 1, "owner": cluster.id(1), "epoch": cluster.view(0).map.epoch(shardloom_sharding::ids::ShardId(1)).0, "state": "served", "weight": 1,
-            "replicas": [cluster.id(1), cluster.id(0)],
+            "replicas": [cluster.id(1), cluster.id(0)], "pool": "default",
         })
     );
     let endpoints = cluster.client(0).admin("GET", "/v1/endpoints", b"").await.json();

@@ -111,13 +111,17 @@ fn tenants_stay_in_their_regions() {
             call(cluster, "shop", &format!("vault.{region}"), "note", &planted(region))?;
         }
         traffic.during(|| {
-            cluster.fail_over(2, WAIT_TIMEOUT)?;
-            cluster.fail_over(3, WAIT_TIMEOUT).and_then(|()| traffic.wait_for_rounds())?;
-            lose_all_but_identity(&cluster.node(3).data_directory())?;
-            cluster.restart_with(2, &label_flags(2))?;
-            restart(cluster, 3)?;
-            cluster.wait_until_settled(WAIT_TIMEOUT)?;
-            run(cluster, &format!("nodes drain {}", cluster.id_of(4)?)).map(drop)
+            // One at a time, because a shard of the default pool can have replicas on both.
+            for node in [2, 3] {
+                cluster.fail_over(node, WAIT_TIMEOUT)?;
+                traffic.wait_for_rounds()?;
+                if node == 3 {
+                    lose_all_but_identity(&cluster.node(node).data_directory())?;
+                }
+                restart(cluster, node)?;
+                cluster.wait_until_settled(WAIT_TIMEOUT)?;
+            }
+            run(cluster, &format!("node drain {} --yes", cluster.id_of(4)?)).map(drop)
         })?;
         traffic.verify(cluster)?;
         check_residency(cluster)?;
