@@ -13,6 +13,7 @@ use shardloom_protocol::layout::PoolLayout;
 
 use crate::client::Client;
 use crate::commands::deployment::deploy::resolve_and_upload;
+use crate::commands::develop::build::wrangler;
 use crate::deploy_options::parse_pool_prefix;
 use crate::global::Global;
 use crate::progress;
@@ -100,6 +101,10 @@ impl Reshard {
             "a project's manifest states its layout: change it there, or name a workload"
         );
         let (root, deployed) = (Path::new(&self.target), client.read(&LIST)?.value);
+        ensure!(
+            !wrangler::is_project(root),
+            "for a Wrangler project, name the workload that has its objects instead"
+        );
         let projects =
             Project::open_as(root, ProjectKind::Workload)?.with_listed(root, self.env.as_deref())?;
         let mut requests = Vec::new();

@@ -13,6 +13,9 @@ use shardloom_store::state::TableCondition;
 pub(super) struct Report {
     tables: Vec<TableRow>,
     pub(super) shard_count: u32,
+    /// The shard count of each pool, unless the cluster has only its initial shards.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pools: BTreeMap<String, u32>,
     shards: BTreeMap<ShardCondition, Vec<u32>>,
     pub(super) warnings: Vec<String>,
     /// The backup, if one was written.
@@ -46,6 +49,11 @@ impl Report {
         };
         let mut report =
             Report { tables: tables.collect(), shard_count, warnings: warnings(node), ..Report::default() };
+        if let Some(control) = node.control.as_ref().filter(|control| !control.pools.is_initial()) {
+            report
+                .pools
+                .extend(control.pools.iter().map(|(name, pool)| (name.to_owned(), pool.shard_count())));
+        }
         for number in 0..shard_count {
             let shard = states.shard(ShardId(number))?;
             report.shards.entry(shard.condition).or_default().push(number);
@@ -65,6 +73,14 @@ impl Report {
             .map(describe_shards)
             .chain(self.warnings.clone())
             .collect()
+    }
+
+    fn format_shards(&self) -> String {
+        if self.pools.is_empty() {
+            return format!("--shards {}", self.shard_count);
+        }
+        let pools = Vec::from_iter(self.pools.iter().map(|(name, count)| format!("{name} ({count} shards)")));
+        format!("the pools {}", pools.join(", "))
     }
 
     pub(super) fn to_text(&self) -> String {
@@ -94,10 +110,14 @@ impl Report {
         let flag =
             if self.shards.keys().all(|condition| condition.has_state()) { "" } else { " --allow-partial" };
         lines.push(match &self.directory {
-            Some(directory) if self.rows == 0 => format!("backup written to {directory}, but no rows were found"),
-Some(directory) => format!(
-                "backup of {} row(s) written to {directory}. Start a new cluster with --shards {}, and pass it to \
-                 `shardloom restore{flag}`", self.rows, self.shard_count
+            Some(directory) if self.rows == 0 => {
+                format!("backup written to {directory}, but no rows were found")
+            }
+            Some(directory) => format!(
+                "backup of {} row(s) written to {directory}. Start a new cluster with {}, and pass it to \
+                 `shardloom restore{flag}`",
+                self.rows,
+                self.format_shards()
             ),
             None if self.has_state() => "to save the readable shards as a backup, add --to DIR".to_owned(),
             None => "no shard can be salvaged".to_owned(),
