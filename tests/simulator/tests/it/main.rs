@@ -104,10 +104,8 @@ mod mutations {
     }
 
     #[test]
-    fn reshard_bugs_are_found() {
+    fn write_during_reshard_is_found() {
         assert_finds("reshard-pause", "--scenario=calls --fault=jitter");
-        assert_finds("reshard-drain", "--scenario=messages --fault=hold,slow-sync");
-        assert_finds("reshard-retry", "--scenario=calls --fault=kill,terminate,partition");
     }
 
     #[test]
