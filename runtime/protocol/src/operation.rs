@@ -15,7 +15,7 @@ use crate::objects::{ObjectCommand, RestoreAction, RestoreRequest, RowChanges};
 use crate::sql::SqlCommand;
 use crate::timers::{MESSAGES, RESTORING, TimerAction, TimerCommand, is_internal};
 
-/// What a call does on its shard's owner. Variants are encoded by position.
+/// The action that a call performs on its shard's owner. Variants are encoded by position.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Operation {
     /// Passes the request to the guest.

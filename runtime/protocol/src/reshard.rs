@@ -49,7 +49,7 @@ pub struct SharedCounters {
     pub history_floor: (u64, u64),
 }
 
-/// What some shards have copied, or would copy.
+/// The totals of a copy or a dry run, over one or more shards.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CopySummary {
     pub objects: u64,

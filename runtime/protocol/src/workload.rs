@@ -244,11 +244,11 @@ impl DeploySetting {
 /// The three kinds of workload, which follow from the key source and the state scope.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum WorkloadKind {
-    /// Has no keys or state, and runs on the receiving node.
+    /// A workload without keys or state, which runs on the receiving node.
     Gateway,
-    /// Has state for each key.
+    /// A workload with separate state for each key.
     Objects,
-    /// Has state for each shard.
+    /// A workload with one state for each shard.
     Shards,
 }
 

@@ -77,7 +77,7 @@ pub enum ClusterAction {
     PinKeys,
     /// The leader revokes an expired token. The token's creator chose the expiry time.
     ExpireToken,
-    /// The leader ends a backup or a reshard that is no longer renewed.
+    /// The leader ends a backup or a reshard whose renewal is overdue.
     ExpireOperation,
     /// A node creates the token that was requested on its disk while it was stopped. Anyone who can write to
     /// that disk already has full control.

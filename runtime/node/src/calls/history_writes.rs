@@ -47,7 +47,7 @@ impl StateHandle {
                 && !view.restores.holds(name)
                 && self.may_write(&view);
             let Some(workload) = view.workloads.get(name).filter(|_| is_usable) else { return Ok(None) };
-            // The row would make the workload's state extend beyond its pools.
+            // A shard outside the workload's layout must not get a coverage row.
             let is_used = view.pools.of_shard(self.shard).is_some_and(|(name, pool)| {
                 let layout = &workload.spec.pools;
                 layout.may_use(name) && pool.index_of(self.shard) < Some(layout.shard_count(name, pool))

@@ -49,7 +49,7 @@ pub fn record_range() -> Range<Bytes> {
     kinds(RowKind::Reply as u8..RowKind::Reply as u8 + 1)
 }
 
-/// Where a row goes.
+/// The destination of a copied row.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Destination {
     /// To the shard of this key.
