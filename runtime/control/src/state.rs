@@ -246,7 +246,8 @@ impl ControlState {
         repair: bool,
     ) {
         let newcomers = history::newcomers(&self.members, self.shards.committed());
-        let (members, exclusions, groups) = (&self.members, &self.exclusions, self.groups());
+        let (members, exclusions) = (&self.members, &self.exclusions);
+        let groups = self.groups();
         for shard in changed_shards {
             let Some(constraints) = groups.constraints(*shard) else { continue };
             let context =

@@ -193,7 +193,7 @@ impl Attempt<'_> {
             shards: Vec::new(),
         };
         let notes =
-            check_objects(server, authorization, &request, (current, candidate), change, deadline).await?;
+            check_objects(server, authorization, &request, current, candidate, change, deadline).await?;
         self.notes.insert(name.to_owned(), notes);
         Ok(ReplaceFunction::Commit { lock, change: Box::new(change.clone()) }.into())
     }
@@ -219,7 +219,8 @@ async fn check_objects(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     request: &ComparisonRequest,
-    (current, candidate): (LayoutRef<'_>, LayoutRef<'_>),
+    current: LayoutRef<'_>,
+    candidate: LayoutRef<'_>,
     change: &ControlCommand,
     deadline: Instant,
 ) -> Result<Vec<String>, Problem> {
