@@ -2,10 +2,21 @@
 //!
 //! `--config carts.write=20` makes each write per second of the workload `carts` add 20 to its shard's weight,
 //! and `carts.read` does the same for reads. The default cost is 1. An idle shard has the weight 1.
+//! `--config pool:eu=3` triples the weights of the shards in the pool `eu`.
 
 use std::collections::BTreeMap;
 
-wit_bindgen::generate!({ path: "../../wit", world: "shard-weigher-v2" });
+use shardloom::shard::shard_pools::pool_of;
+
+wit_bindgen::generate!({
+    path: "../../wit",
+    inline: "package shardloom:by-workload;
+        world by-workload {
+            include shardloom:shard/shard-weigher-v2@0.1.0;
+            import shardloom:shard/shard-pools@0.1.0;
+        }",
+    generate_all,
+});
 
 const WEIGHT_MAX: f64 = 1e9;
 
@@ -31,5 +42,6 @@ fn weight(shard: &ShardReport, costs: &BTreeMap<String, f64>) -> u32 {
         let cost = |kind: &str| costs.get(&format!("{}.{kind}", workload.name)).copied().unwrap_or(1.0);
         weight += cost("read") * workload.reads_per_second + cost("write") * workload.writes_per_second;
     }
-    weight.min(WEIGHT_MAX) as u32
+    let factor = pool_of(shard.shard).and_then(|pool| costs.get(&format!("pool:{pool}")).copied());
+    (weight * factor.unwrap_or(1.0)).min(WEIGHT_MAX) as u32
 }

@@ -7,14 +7,23 @@
 //! | `visits` | None | Returns the stored lines |
 //! | `send` | `WORKLOAD KEY ID` | Sends `visit` as a message |
 //! | `ask` | `WORKLOAD KEY` | Queries `who` |
+//! | `where` | None | Returns `POOL ZONE NAME=VALUE...`, with the node's labels |
 //!
 //! `NAME` and `SECRET` are configuration values. `ORIGIN` is the sender, or else the caller. A missing value
 //! is `-`.
 
 use exports::shardloom::shard::handler::{Failure, Guest, Reply, Request};
-use shardloom::shard::{messages, questions, shard_info, store};
+use shardloom::shard::{messages, placement, questions, shard_info, store};
 
-wit_bindgen::generate!({ path: "../../wit", world: "shard-handler-timed", generate_all });
+wit_bindgen::generate!({
+    path: "../../wit",
+    inline: "package shardloom:linked;
+        world linked {
+            include shardloom:shard/shard-handler-timed@0.1.0;
+            import shardloom:shard/placement@0.1.0;
+        }",
+    generate_all,
+});
 
 struct Linked;
 
@@ -41,6 +50,12 @@ impl Guest for Linked {
                 identity
             }
             ("visits", _) => visits,
+            ("where", _) => {
+                let placement::Location { pool, zone, labels } = placement::current();
+                let mut words = vec![pool.unwrap_or_else(|| "-".to_owned()), zone];
+                words.extend(labels.iter().map(|(name, value)| format!("{name}={value}")));
+                words.join(" ").into_bytes()
+            }
             ("send", &[workload, key, id]) => {
                 messages::send(Some(workload), key, "visit", id.as_bytes()).map_err(failed)?;
                 Vec::new()

@@ -85,6 +85,20 @@ pub(crate) mod intl {
     wasmtime::component::bindgen!({ path: "../../wit", interfaces: "import shardloom:shard/intl@0.1.0;" });
 }
 
+pub(crate) mod placement {
+    wasmtime::component::bindgen!({
+        path: "../../wit",
+        interfaces: "import shardloom:shard/placement@0.1.0;",
+    });
+}
+
+pub(crate) mod shard_pools {
+    wasmtime::component::bindgen!({
+        path: "../../wit",
+        interfaces: "import shardloom:shard/shard-pools@0.1.0;",
+    });
+}
+
 pub(crate) mod text {
     wasmtime::component::bindgen!({ path: "../../wit", interfaces: "import shardloom:shard/text@0.1.0;" });
 }

@@ -28,14 +28,16 @@ use crate::limiter::StoreLimiter;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel};
 use crate::outgoing::{HttpHooks, OutgoingHttp};
+use crate::placement::PlacementSource;
 use crate::recipients::Recipients;
 use crate::sql::Database;
 use crate::stop::StopReason;
 use crate::transaction_slot::TransactionSlot;
 use crate::wasi::WasiState;
 
-/// The shard, node and workload that an instance runs for. The guest reads this through `shard-info`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// The shard, node and workload that an instance runs for. The guest reads this through `shard-info` and
+/// `placement`.
+#[derive(Debug, Clone)]
 pub struct InstanceInfo {
     /// The shard that the instance serves, numbered within its pool.
     pub shard: ShardId,
@@ -47,6 +49,7 @@ pub struct InstanceInfo {
     /// The workload's full name. The guest sees it without its environment.
     pub workload: Arc<str>,
     pub version: u64,
+    pub placement: PlacementSource,
 }
 
 /// The data in a workload's wasmtime store.

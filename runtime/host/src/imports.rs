@@ -7,6 +7,7 @@ use crate::bindings::crypto::shardloom::shard::crypto;
 use crate::bindings::intl::shardloom::shard::intl;
 use crate::bindings::objects::shardloom::shard::objects;
 use crate::bindings::partial_commits::shardloom::shard::partial_commits;
+use crate::bindings::placement::shardloom::shard::placement;
 use crate::bindings::shard_handler::shardloom::shard::{
     binary_feed, calendar, erasure, expiry, feed, messages, questions, ranges, shard_info, store, timers,
 };
@@ -50,6 +51,7 @@ pub(crate) fn link<'a>(
     sql::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     sql_cursors::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     shard_info::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
+    placement::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     text::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     intl::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;
     crypto::add_to_linker::<Guest, HasSelf<Guest>>(linker, |guest| guest)?;

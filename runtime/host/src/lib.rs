@@ -79,6 +79,7 @@ mod missing_imports;
 mod objects;
 mod outline;
 mod partial_commits;
+mod placement;
 mod plain_store;
 mod preempted;
 mod pure;
@@ -130,6 +131,7 @@ pub use outgoing::{
     RequestSlot,
 };
 pub use outline::{ImportStatus, Inspection, inspect};
+pub use placement::{Placement, PlacementSource};
 pub use preempted::is_cpu_saturated;
 pub use recipients::{RecipientError, Recipients};
 pub use rejection::ComponentRejection;
@@ -142,6 +144,8 @@ pub use slots::instances_max;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};
-pub use world::{World, imports_messages, imports_queries, missing_imports, outgoing_http};
+pub use world::{
+    World, imports_messages, imports_placement, imports_queries, missing_imports, outgoing_http,
+};
 
 pub use self::http::BUFFERED_REQUEST_BYTES_MAX;

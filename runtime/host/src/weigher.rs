@@ -5,16 +5,17 @@ use std::fmt;
 
 use shardloom_protocol::digest::Digest;
 use shardloom_sharding::plan::WEIGHT_MAX;
-use wasmtime::Engine;
-use wasmtime::component::Component;
+use wasmtime::component::{Component, HasSelf};
+use wasmtime::{Engine, Store};
 
+use crate::bindings::shard_pools::shardloom::shard::shard_pools;
 use crate::bindings::shard_weigher_v2::shardloom::shard::load_report::WorkloadReport;
 use crate::bindings::{shard_weigher as wit, shard_weigher_v2 as wit_v2};
 use crate::limiter::StoreLimiter;
 use crate::options::HostOptions;
-use crate::pure::{self, PureComponentError, PureStore};
+use crate::pure::{self, PureComponentError};
 use crate::stop::LimitHit;
-use crate::world::WEIGH_SHARDS;
+use crate::world::{SHARD_POOLS, WEIGH_SHARDS};
 
 /// The fuel after which a weigher yields its thread, which is about a millisecond's worth.
 const YIELD_FUEL: u64 = 500_000;
@@ -32,13 +33,27 @@ pub struct Weigher {
     engine: Engine,
     pre: WeigherPre,
     fuel: u64,
+    imports_pools: bool,
+}
+
+/// The data in a weigher's store.
+struct WeigherData {
+    limiter: StoreLimiter,
+    /// The pool of each shard. Empty unless the weigher imports `shard-pools`.
+    pools: BTreeMap<u32, String>,
+}
+
+impl shard_pools::Host for WeigherData {
+    fn pool_of(&mut self, shard: u32) -> Option<String> {
+        self.pools.get(&shard).cloned()
+    }
 }
 
 /// A linked component, by the version of its interface.
 #[derive(Clone)]
 enum WeigherPre {
-    V1(wit::ShardWeigherPre<StoreLimiter>),
-    V2(wit_v2::ShardWeigherV2Pre<StoreLimiter>),
+    V1(wit::ShardWeigherPre<WeigherData>),
+    V2(wit_v2::ShardWeigherV2Pre<WeigherData>),
 }
 
 /// Maximum bytes retained of a weigher's error message, which is replicated to every node through the control
@@ -49,6 +64,8 @@ const ERROR_BYTES_MAX: usize = 1 << 10;
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct ShardLoad {
     pub shard: u32,
+    /// The name of the shard's pool.
+    pub pool: String,
     pub calls_per_second: f64,
     /// The part of the calls that changed state.
     pub writes_per_second: f64,
@@ -115,17 +132,26 @@ impl Weigher {
         component: &Component,
         options: &HostOptions,
     ) -> wasmtime::Result<Weigher> {
-        let linked = pure::linker(engine)?.instantiate_pre(component)?;
+        let mut linker = pure::linker::<WeigherData>(engine)?;
+        shard_pools::add_to_linker::<WeigherData, HasSelf<WeigherData>>(&mut linker, |data| data)?;
+        let linked = linker.instantiate_pre(component)?;
+        let component_type = component.component_type();
+        let imports_pools = component_type.imports(engine).any(|(name, _)| name.starts_with(SHARD_POOLS));
         let pre = match component.get_export_index(None, WEIGH_SHARDS) {
             Some(_) => WeigherPre::V2(wit_v2::ShardWeigherV2Pre::new(linked)?),
             None => WeigherPre::V1(wit::ShardWeigherPre::new(linked)?),
         };
-        Ok(Weigher { digest, engine: engine.clone(), pre, fuel: options.weigher_fuel })
+        Ok(Weigher { digest, engine: engine.clone(), pre, fuel: options.weigher_fuel, imports_pools })
     }
 
     /// Returns whether the weigher receives a configuration and the load of each workload.
     pub fn is_v2(&self) -> bool {
         matches!(self.pre, WeigherPre::V2(_))
+    }
+
+    /// Returns whether the weigher can look up the pools of shards.
+    pub fn imports_pools(&self) -> bool {
+        self.imports_pools
     }
 
     pub fn digest(&self) -> &Digest {
@@ -143,12 +169,21 @@ impl Weigher {
     ) -> Result<Vec<u32>, WeigherError> {
         let reports: u64 = loads.iter().map(|load| 1 + load.workloads.len() as u64).sum();
         let fuel = self.fuel.max(reports * FUEL_PER_REPORT);
-        let mut store = pure::store(&self.engine, fuel, reports * MEMORY_BYTES_PER_REPORT)
+        let pools = match self.imports_pools {
+            true => loads.iter().map(|load| (load.shard, load.pool.clone())).collect(),
+            false => BTreeMap::new(),
+        };
+        let create_data = move |limiter| WeigherData { limiter, pools };
+        let memory_bytes = reports * MEMORY_BYTES_PER_REPORT;
+        let mut store =
+            pure::store_with_data::<WeigherData>(&self.engine, fuel, memory_bytes, create_data, |data| {
+                &mut data.limiter
+            })
             .and_then(|mut store| store.fuel_async_yield_interval(Some(YIELD_FUEL)).map(|()| store))
             .map_err(|error| WeigherError::Trap(error.to_string()))?;
         let weights = match self.call(&mut store, loads, config).await {
             Ok(result) => result.map_err(rejected)?,
-            Err(error) => return Err(Self::classify_error(&error, store.data(), fuel)),
+            Err(error) => return Err(Self::classify_error(&error, &store.data().limiter, fuel)),
         };
         if weights.len() != loads.len() {
             return Err(WeigherError::Length { weights: weights.len(), shards: loads.len() });
@@ -161,7 +196,7 @@ impl Weigher {
 
     async fn call(
         &self,
-        store: &mut PureStore,
+        store: &mut Store<WeigherData>,
         loads: &[ShardLoad],
         config: &BTreeMap<String, String>,
     ) -> wasmtime::Result<Result<Vec<u32>, String>> {

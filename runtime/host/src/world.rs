@@ -22,7 +22,7 @@ pub enum World {
 
 /// Imports that are always available to a handler. Our own interfaces match any 0.1.x version, because patch
 /// versions only add functions.
-const HANDLER_GRANTS: [&str; 29] = [
+const HANDLER_GRANTS: [&str; 30] = [
     "shardloom:shard/store@0.1.",
     TIMERS,
     CALENDAR,
@@ -40,6 +40,7 @@ const HANDLER_GRANTS: [&str; 29] = [
     SQL,
     "shardloom:shard/sql-cursors@0.1.",
     "shardloom:shard/shard-info@0.1.",
+    PLACEMENT,
     CRYPTO,
     "shardloom:shard/intl@0.1.",
     "shardloom:shard/objects@0.1.",
@@ -82,6 +83,7 @@ const EPHEMERAL_FRAMES: &str = "shardloom:shard/ephemeral-frames@0.1.";
 const TEXT: &str = "shardloom:shard/text@0.1.";
 const TRANSACTION: &str = "shardloom:shard/transaction@0.1.";
 const RANGES: &str = "shardloom:shard/ranges@0.1.";
+const PLACEMENT: &str = "shardloom:shard/placement@0.1.";
 const SQL: &str = "shardloom:shard/sql@0.1.";
 
 /// The export of a shard handler.
@@ -121,8 +123,10 @@ const HTTP_EXPORTS: [&str; 2] = ["wasi:http/incoming-handler@0.2.", "wasi:http/h
 /// Imports for sending HTTP requests. A component that uses them needs a grant when it is deployed.
 const OUTGOING_HTTP: [&str; 2] = ["wasi:http/outgoing-handler@0.2.", "wasi:http/client@0.3."];
 
-/// The imports of a weigher, which contain only types.
-const WEIGHER_GRANTS: [&str; 2] = ["shardloom:shard/loads@0.1.", "shardloom:shard/load-report@0.1."];
+/// The imports of a weigher, which only describe its input.
+const WEIGHER_GRANTS: [&str; 3] =
+    ["shardloom:shard/loads@0.1.", "shardloom:shard/load-report@0.1.", SHARD_POOLS];
+pub(crate) const SHARD_POOLS: &str = "shardloom:shard/shard-pools@0.1.";
 
 /// The export of a `shard-weigher-v2` component.
 pub(crate) const WEIGH_SHARDS: &str = "weigh-shards";
@@ -181,6 +185,11 @@ pub fn imports_messages(imports: &[String]) -> bool {
 /// Returns whether a component can query other objects.
 pub fn imports_queries(imports: &[String]) -> bool {
     imports.iter().any(|import| matches_pattern(QUERIES, import))
+}
+
+/// Returns whether a component can read its pool, zone and labels.
+pub fn imports_placement(imports: &[String]) -> bool {
+    imports.iter().any(|import| matches_pattern(PLACEMENT, import))
 }
 
 /// Returns whether a component can use SQL.

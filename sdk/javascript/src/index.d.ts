@@ -4,9 +4,9 @@ import type { AsyncHandler } from "shardloom:shard/async-handler@0.1.0";
 import type { Handler } from "shardloom:shard/handler@0.1.0";
 import type { Expiry } from "./expiry.js";
 import type { AsJson, Json } from "./json.js";
-import { type Place, place } from "./place.js";
+import { type Place, type Placement, place, placement } from "./place.js";
 
-export { type AsyncHandler, type Handler, type Place, place };
+export { type AsyncHandler, type Handler, type Place, type Placement, place, placement };
 
 /** Text stands for its UTF-8. */
 export type Bytes = string | Uint8Array;

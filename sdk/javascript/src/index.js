@@ -8,7 +8,7 @@ import { Conflict, Failed, Failure, Invalid, NotFound } from "./failure.js";
 import { headerPairs } from "./header-pairs.js";
 import { log } from "./log.js";
 import { parameterOf } from "./parameters.js";
-import { place } from "./place.js";
+import { place, placement } from "./place.js";
 import { askerOf, frameOf, senderOf, socketOf } from "./sender.js";
 import { setting } from "./setting.js";
 import { state } from "./state.js";
@@ -16,7 +16,7 @@ import { state } from "./state.js";
 export { call, internal, query } from "./class/decorators.js";
 export { Durable } from "./class/durable.js";
 export { FetchError } from "./fetch-error.js";
-export { Conflict, decode, encode, Failed, Failure, Invalid, log, NotFound, place, state };
+export { Conflict, decode, encode, Failed, Failure, Invalid, log, NotFound, place, placement, state };
 
 /** One call, as the guest gets it. */
 export class Request {

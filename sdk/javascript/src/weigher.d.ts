@@ -16,6 +16,8 @@ export interface WorkloadReport {
 export interface ShardReport {
   /** The shard number. */
   readonly shard: number;
+  /** The name of the shard's pool. It is only set if the word `pool` occurs in the weigher's code. */
+  readonly pool: string;
   readonly readsPerSecond: number;
   readonly writesPerSecond: number;
   /** The CPU time of all handlers, in milliseconds per second. */

@@ -175,6 +175,11 @@ declare module "shardloom:shard/shard-info@0.1.0" {
   export function current(): Place;
 }
 
+/** The pool and node of the running instance. */
+declare module "shardloom:shard/placement@0.1.0" {
+  export function current(): { pool: string | null; zone: string; labels: [string, string][] };
+}
+
 /** Log messages with a priority and a context. */
 declare module "wasi:logging/logging@0.1.0-draft" {
   export type Level = "trace" | "debug" | "info" | "warn" | "error" | "critical";

@@ -489,6 +489,12 @@ test("place, settings and log are the host's", () => {
   assert.deepEqual(world.logged, [{ level: "warn", context: "here", message: "1" }]);
 });
 
+test("placement returns the pool, zone and labels", () => {
+  assert.deepEqual(guest.placement(), { pool: "default", zone: "", labels: {} });
+  world.placement = { pool: undefined, zone: "fra-1", labels: { region: "eu" } };
+  assert.deepEqual(guest.placement(), world.placement);
+});
+
 test("UTF-8 is encoded and decoded as the platform does", () => {
   const encoder = new TextEncoder();
   for (const text of ["", "plain", "é", "€uro", "a𝄞b", "\u{10ffff}\0", "x".repeat(10_000) + "𝄞", "\ud800 alone"]) {

@@ -23,6 +23,7 @@ const NAMES = {
   "shardloom:shard/transaction@0.1.0": ["transaction", ["discard"]],
   "wasi:clocks/monotonic-clock@0.3.0": ["waiting", ["waitFor"]],
   "shardloom:shard/shard-info@0.1.0": ["info", ["current"]],
+  "shardloom:shard/placement@0.1.0": ["location", ["current"]],
   "wasi:logging/logging@0.1.0-draft": ["logging", ["log"]],
   "wasi:config/store@0.2.0-rc.1": ["settings", ["get", "getAll"]],
   "wasi:keyvalue/store@0.2.0-draft2": ["keyvalue", ["open"]],

@@ -98,6 +98,8 @@ export const world: {
   logged: { level: string; context: string; message: string }[];
   /** Where the handler is told that it runs. */
   place: { shard: number; shardCount: number; epoch: number; node: string; workload: string; version: number };
+  /** The result of `placement()`. */
+  placement: { pool: string | undefined; zone: string; labels: Record<string, string> };
   /** Forgets everything. */
   reset(): void;
   /** The values that the last call has seen, in order. */

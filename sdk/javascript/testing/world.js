@@ -103,6 +103,12 @@ class World {
     this.tellingBytes = publishing("-binary");
     this.waiting = { waitFor: (nanoseconds) => this.underWay.clock.waitFor(nanoseconds) };
     this.info = { current: () => ({ ...this.place }) };
+    this.location = {
+      current: () => {
+        const { pool = null, zone, labels } = this.placement;
+        return { pool, zone, labels: Object.keys(labels).sort().map((name) => [name, labels[name]]) };
+      },
+    };
     this.logging = {
       log: (level, context, message) => {
         this.logged.push({ level, context, message });
@@ -156,6 +162,7 @@ class World {
     /** What followers were told, and the test has not read. */
     this.heard = [];
     this.place = { shard: 7, shardCount: 1024, epoch: 3, node: "00000000000000aa", workload, version: 1 };
+    this.placement = { pool: "default", zone: "", labels: {} };
   }
 
   /** The values that the last call has seen: each with its `bucket`, if it is in one, its `key` and its `value`. */

@@ -24,3 +24,14 @@ async fn receives_workloads_and_config() {
     assert_eq!(weigher.weigh(&loads, &config("20")).await, Ok(vec![1, 411]));
     assert!(matches!(weigher.weigh(&loads, &config("many")).await, Err(WeigherError::Rejected(_))));
 }
+
+#[tokio::test]
+async fn looks_up_pools() {
+    let fixture = Fixture::new();
+    let weigher = fixture.host.weigher(&fixture.load_component("by-workload").await).await.unwrap();
+    assert!(weigher.imports_pools());
+    let load = |shard, pool: &str| ShardLoad { shard, pool: pool.to_owned(), ..ShardLoad::default() };
+    let loads = [load(0, "default"), load(7, "eu"), load(2, "us")];
+    let config = BTreeMap::from([("pool:eu".to_owned(), "3".to_owned())]);
+    assert_eq!(weigher.weigh(&loads, &config).await, Ok(vec![1, 3, 1]));
+}

@@ -9,7 +9,8 @@ use shardloom_host::Clock;
 use shardloom_host::Recipients;
 use shardloom_host::{
     CallError, Compiler, Digest, HandlerInstance, Host, HostOptions, InstanceContext, InstanceInfo,
-    InstantiateError, Limits, LogSink, OutgoingHttp, PreparedHandler, Reply, Request, SharedLog, SpanSink,
+    InstantiateError, Limits, LogSink, OutgoingHttp, Placement, PlacementSource, PreparedHandler, Reply,
+    Request, SharedLog, SpanSink,
 };
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 use tempfile::TempDir;
@@ -123,6 +124,11 @@ impl Fixture {
             node: NodeId(0xab),
             workload: "tested".into(),
             version: 2,
+            placement: PlacementSource::new(|| Placement {
+                pool: Some("eu".to_owned()),
+                zone: "fra-1".to_owned(),
+                labels: BTreeMap::from([("region".into(), "eu".into()), ("disk".into(), "nvme".into())]),
+            }),
         };
         let config = BTreeMap::from([("colour".to_owned(), "blue".to_owned())]);
         let lines = Arc::clone(&self.lines);

@@ -23,3 +23,10 @@ async fn names_are_translated() {
         assert!(matches!(&failure, Failure::Failed(actual) if actual.contains(expected)), "{failure:?}");
     }
 }
+
+#[tokio::test]
+async fn reads_pool_zone_and_labels() {
+    let (fixture, state) = (Fixture::new(), TestState::default());
+    let mut instance = fixture.instance("linked").await;
+    assert_eq!(state.call_ok(&mut instance, "a", "where", "").await, "eu fra-1 disk=nvme region=eu");
+}

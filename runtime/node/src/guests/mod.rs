@@ -20,7 +20,8 @@ use parking_lot::Mutex;
 use shardloom_host as host;
 use shardloom_host::{
     Clock, DeclaredSettings, HandlerInstance, Host, InstanceContext, InstanceInfo, LoadError, LoadedLayout,
-    PoolFunction, PreparedHandler, Recipients, ShardFunction, SharedLog, SpanSink, Weigher,
+    Placement, PlacementSource, PoolFunction, PreparedHandler, Recipients, ShardFunction, SharedLog,
+    SpanSink, Weigher,
 };
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::layout::LayoutRef;
@@ -265,6 +266,21 @@ impl GuestRuntime {
         result
     }
 
+    /// Returns the placement of an instance that serves `shard` on this node. Each lookup reads the current
+    /// view, because a restarted node may run calls before its new zone and labels are in the control log.
+    pub fn placement(&self, shard: Option<ShardId>) -> PlacementSource {
+        let cluster = Arc::clone(&self.cluster);
+        PlacementSource::new(move || {
+            let view = cluster.view();
+            let member = view.members.get(&view.this_node);
+            Placement {
+                pool: shard.and_then(|shard| view.pools.of_shard(shard)).map(|(name, _)| name.to_owned()),
+                zone: member.map(|member| member.zone.clone()).unwrap_or_default(),
+                labels: member.map(|member| member.labels.clone()).unwrap_or_default(),
+            }
+        })
+    }
+
     /// Fetches and compiles a component for the given role, even if that has failed before.
     pub async fn prepare(&self, component: &Digest, role: ComponentRole) -> Result<(), GuestError> {
         match role {
@@ -311,18 +327,19 @@ impl GuestRuntime {
                 fetch_result.map_err(|problem| GuestError::Secrets(problem.detail))?;
                 let config = self.secrets.overlay(trial.config.clone(), &trial.workload, &secrets);
                 let config = config.map_err(|problem| GuestError::Secrets(problem.detail))?;
-                let placement = InstanceInfo {
+                let info = InstanceInfo {
                     shard: ShardId(0),
                     shard_count: view.shard_count(),
                     epoch: Epoch(0),
                     node: view.this_node,
                     workload: Arc::from(trial.workload.as_str()),
                     version: 0,
+                    placement: self.placement(None),
                 };
                 let limits = limits(&trial.limits);
                 let setting = InstanceContext {
-                    log: SharedLog::new(self.lines.sink(&trial.workload, Some(placement.shard)), &limits),
-                    info: placement,
+                    log: SharedLog::new(self.lines.sink(&trial.workload, Some(info.shard)), &limits),
+                    info,
                     config: Arc::new(config),
                     outgoing: None,
                     clock: Clock::default(),

@@ -215,3 +215,17 @@ async fn handler_is_rejected_as_weigher() {
     let cluster = TestCluster::start(1).await;
     set_weigher(&cluster, 0, "faulty").await.problem(400, "bad-request", "no");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn weigher_and_handler_see_pool() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    let digest = client.upload(&guest("by-workload")).await;
+    let choice = json!({ "component": digest, "config": { "pool:default": "3" } }).to_string();
+    let reply = client.admin("POST", "/v1/admin/weigher", choice.as_bytes()).await;
+    assert_eq!(reply.json()["weights"]["min"], 3, "{}", reply.text());
+
+    // The node has no zone, and its only label is the internal one for its format level.
+    client.deploy("linked").await;
+    assert_eq!(client.call("linked", "a", "where", b"").await.text(), "default ");
+}

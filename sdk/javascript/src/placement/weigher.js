@@ -8,14 +8,16 @@ const WEIGHT_MAX = 1_000_000_000;
 
 /**
  * @param {(shards: ShardReport[], config: Config) => number[]} weigh
+ * @param {(shard: number) => string} [poolOf] The host's function, if the weigher reads pools.
  * @returns {(shards: ShardReport[], config: [string, string][]) => number[]}
  */
-export function adapt(weigh) {
+export function adapt(weigh, poolOf) {
   requireDeterminism();
   return (shards, config) => {
     try {
       for (const shard of shards) {
         narrow(shard);
+        if (poolOf) Object.assign(shard, { pool: poolOf(shard.shard) });
         shard.workloads.forEach(narrow);
       }
       const weights = weigh(shards, Object.fromEntries(config));

@@ -4,7 +4,7 @@ import { test } from "node:test";
 import { weigh } from "./weigher.ts";
 
 const noLoad = { readsPerSecond: 0, writesPerSecond: 0, cpuMsPerSecond: 0, stateBytes: 0 };
-const idle = { ...noLoad, shard: 0, queueDepth: 0, weight: 1, workloads: [] };
+const idle = { ...noLoad, shard: 0, pool: "default", queueDepth: 0, weight: 1, workloads: [] };
 const backfill = { ...noLoad, name: "backfill", writesPerSecond: 8 };
 const busy = { ...idle, shard: 1, readsPerSecond: 100, writesPerSecond: 10, cpuMsPerSecond: 20, workloads: [backfill] };
 

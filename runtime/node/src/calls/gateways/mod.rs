@@ -286,6 +286,7 @@ impl Gateways {
                 node: view.this_node,
                 workload: Arc::from(name.as_str()),
                 version: workload.version,
+                placement: self.guests.placement(None),
             },
             config: Arc::new(self.guests.secrets().overlay(spec.config.clone(), name, secrets)?),
             log: SharedLog::new(self.guests.lines().sink(name, None), &guests::limits(&spec.limits)),

@@ -372,6 +372,7 @@ impl ShardTask {
                 node: context.node,
                 workload: Arc::from(workload.name.as_str()),
                 version: workload.version,
+                placement: guests.placement(Some(self.shard)),
             },
             config: Arc::new(guests.secrets().overlay(
                 spec.config.clone(),

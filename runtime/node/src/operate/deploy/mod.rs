@@ -19,10 +19,12 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use shardloom_api::manifest::Manifest;
+use shardloom_control::level::POOLS;
 use shardloom_control::operations::Note;
 use shardloom_control::{ControlCommand, ControlOutcome};
 use shardloom_host::{
-    AdmittedComponent, World, imports_messages, imports_queries, missing_imports, outgoing_http,
+    AdmittedComponent, World, imports_messages, imports_placement, imports_queries, missing_imports,
+    outgoing_http,
 };
 use shardloom_protocol::environment::{NAME_BYTES_MAX, is_valid_name};
 use shardloom_protocol::grant::Grant;
@@ -210,6 +212,11 @@ async fn check_compatibility(
     let Ok(Some(AdmittedComponent { world, imports, .. })) = component_info else {
         return Err(Problem::new(Code::Internal, format!("component {} is missing", spec.component)));
     };
+    // An older node would accept the component, and trap when it calls the import.
+    if imports_placement(&imports) && server.cluster.view().format_level < POOLS {
+        let detail = format!("{name} imports `shardloom:shard/placement`: upgrade all nodes first");
+        return Err(Problem::new(Code::Refused, detail));
+    }
     match (world == World::HttpHandler, &spec.http) {
         (true, None) => {
             return bad_request(format!(

@@ -61,11 +61,12 @@ pub async fn collect_reports(server: &NodeServer, view: &View) -> CollectedLoads
     })
 }
 
-/// Takes each shard's load from its owner's reply, and adds its current weight.
+/// Takes each shard's load from its owner's reply, and adds its pool and current weight.
 fn merge<T>(view: &View, replies: NodeReplies<Vec<T>>, convert: impl Fn(T) -> ShardLoad) -> CollectedLoads {
     let idle_load = |shard: ShardId| {
         let weight = view.weights.as_ref().and_then(|weights| weights.get(shard.index()).copied());
-        ShardLoad { shard: shard.0, weight: weight.unwrap_or(1), ..ShardLoad::default() }
+        let pool = view.pools.of_shard(shard).map(|(name, _)| name.to_owned()).unwrap_or_default();
+        ShardLoad { shard: shard.0, pool, weight: weight.unwrap_or(1), ..ShardLoad::default() }
     };
     let mut loads: Vec<ShardLoad> = view.map.shards().map(idle_load).collect();
     let mut reported_flags = vec![false; loads.len()];
@@ -78,7 +79,7 @@ fn merge<T>(view: &View, replies: NodeReplies<Vec<T>>, convert: impl Fn(T) -> Sh
             if let Some(row) = loads.get_mut(shard.index())
                 && view.map.owner(shard) == Some(node)
             {
-                *row = ShardLoad { weight: row.weight, ..load };
+                *row = ShardLoad { pool: std::mem::take(&mut row.pool), weight: row.weight, ..load };
                 reported_flags[shard.index()] = true;
             }
         }

@@ -9,6 +9,7 @@ use std::fmt;
 use std::time::Duration;
 
 use shardloom_api::weigher::BuiltInWeigher;
+use shardloom_control::level::POOLS;
 use shardloom_control::operations::{ConfigureWeigher, SetWeigher, SetWeights, WeigherFailed};
 use shardloom_control::{ControlCommand, WeigherConfig};
 use shardloom_host as host;
@@ -124,7 +125,14 @@ async fn check_weigher(
     let is_v2 = match choice {
         WeigherChoice::BuiltIn(_) => false,
         WeigherChoice::Component(component) => {
-            server.guests.weigher(&component).await.map_err(|error| bad_request(error.to_string()))?.is_v2()
+            let weigher =
+                server.guests.weigher(&component).await.map_err(|error| bad_request(error.to_string()))?;
+            if weigher.imports_pools() && server.cluster.view().format_level < POOLS {
+                let detail =
+                    format!("the weigher {choice} reads the pools of shards: upgrade all nodes first");
+                return Err(Problem::new(Code::Refused, detail));
+            }
+            weigher.is_v2()
         }
     };
     if !is_v2 && !config.is_empty() {
