@@ -52,7 +52,7 @@ export class Router {
    */
   recordReply(workload, key, { shard, headers }) {
     if (this.#mode === "off" || shard === undefined || shard >= SHARD_COUNT_MAX) return;
-    this.#placement.observe(workload, key, shard);
+    this.#placement.observe(workload, key, shard, headers.get("shardloom-layout"));
     const node = this.#nodes.get(headers.get("shardloom-node-http")?.toLowerCase() ?? "");
     if (node === undefined || performance.now() < this.#cooldowns[node]) this.#owners.delete(shard);
     else this.#owners.set(shard, node);

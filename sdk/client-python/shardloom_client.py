@@ -362,7 +362,9 @@ class Client:
             pinned = replace(request, headers=with_cluster(request.headers, cluster))
             outcome = self._nodes[at].exchange(pinned, deadline, has_timeout, tries, fail_fast)
             if isinstance(outcome, Reply):
-                router.record_reply(workload, key, outcome.shard, outcome.headers.get("shardloom-node-http", ""))
+                address = outcome.headers.get("shardloom-node-http", "")
+                layout = outcome.headers.get("shardloom-layout")
+                router.record_reply(workload, key, outcome.shard, address, layout)
                 return outcome
             error, wait_min = outcome
             router.record_failure(at, error)

@@ -47,13 +47,15 @@ class Router:
             shard = self._placement.shard(workload, key)
             return None if shard is None else self._owners.get(shard)
 
-    def record_reply(self, workload: str, key: str, shard: int | None, address: str) -> None:
+    def record_reply(
+        self, workload: str, key: str, shard: int | None, address: str, layout: str | None
+    ) -> None:
         """Records a reply's owner. A late reply can record a former owner, which costs one forward."""
         if self._mode == "off" or shard is None or shard >= SHARD_COUNT_MAX:
             return
         node = self._nodes.get(address.lower())
         with self._lock:
-            self._placement.observe(workload, key, shard)
+            self._placement.observe(workload, key, shard, layout)
             if node is None or time.monotonic() < self._cooldowns[node]:
                 self._owners.pop(shard, None)
             else:

@@ -11,12 +11,15 @@ pub const TIMEOUT_HEADER: &str = "shardloom-timeout-ms";
 pub const IDEMPOTENCY_HEADER: &str = "idempotency-key";
 /// The ID of the node's cluster. In a request, the only cluster that may execute it.
 pub const CLUSTER_HEADER: &str = "shardloom-cluster";
-/// The headers that Shardloom adds to every call response, if their values are known.
-pub const REPLY_HEADERS: [&str; 6] = [
+/// The shards of a workload that does not have the default layout.
+pub const LAYOUT_HEADER: &str = "shardloom-layout";
+/// The headers that Shardloom adds to a call response, if they apply and their values are known.
+pub const REPLY_HEADERS: [&str; 7] = [
     CLUSTER_HEADER,
     "shardloom-node",
     "shardloom-node-http",
     "shardloom-shard",
+    LAYOUT_HEADER,
     "shardloom-epoch",
     "shardloom-workload-version",
 ];

@@ -10,6 +10,7 @@ from uuid import uuid4
 
 from cluster import GUESTS, Cluster, until
 from shardloom_client import CallError, Client
+from shardloom_key_hash import hash_key
 from shardloom_key_placement import KEY_LENGTH_MAX, KEYS_MAX, WORKLOADS_MAX, Placement
 from shardloom_routing import Router
 
@@ -115,7 +116,7 @@ class Caches(unittest.TestCase):
         router = Router(["https://a.test", "http://[::1]:7080"], "safe")
 
         def owner_after(address):
-            router.record_reply("w", "k", 7, address)
+            router.record_reply("w", "k", 7, address, None)
             return router.owner("w", "k", True)
 
         self.assertEqual(owner_after("A.test:443"), 0)
@@ -129,15 +130,48 @@ class Caches(unittest.TestCase):
     def test_placement_is_bounded(self):
         placement = Placement()
         for key in range(2 * KEYS_MAX):
-            placement.observe("w", str(key), 7)
+            placement.observe("w", str(key), 7, "per-key")
         self.assertIsNone(placement.shard("w", "100"))
 
         long = "k" * (KEY_LENGTH_MAX + 1)
-        placement.observe("w", long, 7)
+        placement.observe("w", long, 7, "per-key")
         self.assertIsNone(placement.shard("w", long))
 
-        placement.observe("w", "k", 7)
+        placement.observe("w", "k", 7, "per-key")
         self.assertEqual(placement.shard("w", "k"), 7)
+        placement.observe("w", "k", 7, "7-7")
+        self.assertEqual(placement.shard("w", "unseen"), 7)
         for workload in range(WORKLOADS_MAX):
-            placement.observe(str(workload), "k", 7)
-        self.assertIsNone(placement.shard("w", "k"))
+            placement.observe(str(workload), "k", 7, "7-7")
+        self.assertIsNone(placement.shard("w", "unseen"))
+
+    def test_placement_converges_after_every_reshard(self):
+        def choose(items, key):
+            return items[(hash_key(key) * len(items)) >> 64]
+
+        layouts = [(None, range(16)), ("16-16", [16]), ("16-16,30-32", [16, 30, 31, 32]), ("0-29", range(30))]
+        placement = Placement()
+        for step in range(100):
+            layout, shards = choose(layouts, f"key {step}")
+            # A reply from before the switch can carry the new layout.
+            placement.observe("w", "late", 99, layout)
+            for key in (f"seen {step} {number}" for number in range(1 if layout else 200)):
+                placement.observe("w", key, choose(shards, key), layout)
+            for key in keys("unseen"):
+                self.assertEqual(placement.shard("w", key), choose(shards, key), (step, layout))
+
+    def test_key_that_the_layout_does_not_explain_is_missed_at_most_once(self):
+        for layout in [None, "0-3", "per-key"]:
+            placement, missed = Placement(), []
+            for key in 4 * keys("k"):
+                shard = 7 + len(key) % 3
+                if placement.shard("w", key) != shard:
+                    missed.append(key)
+                placement.observe("w", key, shard, layout)
+            self.assertEqual(len(missed), len(set(missed)), layout)
+
+    def test_only_valid_ranges_route_unseen_keys(self):
+        router = Router(["http://a.test:1", "http://a.test:2"], "safe")
+        for layout in ["7-7", "", "per-key", "7", "7-6", "7-7,7-7", "7-65536", "7-7,"]:
+            router.record_reply("w", "k", 7, "a.test:2", layout)
+            self.assertEqual(router.owner("w", "unseen", True), 1 if layout == "7-7" else None, layout)

@@ -22,6 +22,8 @@ const GRACE_DIVISOR: u32 = 10;
 const GRACE_MAX: Duration = Duration::from_millis(100);
 /// Optional header with the `host:port` of the node that ran the call.
 const NODE_HTTP: &str = "shardloom-node-http";
+/// Header with the shards of a workload that does not have the default layout.
+const LAYOUT: &str = "shardloom-layout";
 /// Maximum bytes read from the body of a rejected subscription.
 const REJECTION_BYTES_MAX: usize = 1 << 20;
 /// Statuses that a proxy returns while its node is down or busy.
@@ -64,6 +66,7 @@ impl<T> AttemptResult<T> {
 #[derive(Debug, Clone)]
 pub(crate) struct RoutingInfo {
     pub(crate) shard: ShardId,
+    pub(crate) layout: Option<String>,
     pub(crate) owner: Owner,
     pub(crate) address: Option<Address>,
 }
@@ -212,6 +215,7 @@ fn routing_info(headers: &HeaderMap, responder: &Address) -> Option<RoutingInfo>
     let address = headers.get(NODE_HTTP).and_then(|value| value.to_str().ok());
     Some(RoutingInfo {
         shard,
+        layout: headers.get(LAYOUT).map(|value| value.to_str().unwrap_or_default().to_owned()),
         owner: Owner { node, epoch },
         address: address.and_then(|value| responder.peer_address(value)),
     })

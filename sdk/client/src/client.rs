@@ -207,6 +207,7 @@ impl Client {
             routing.owners.record_address(routing_info.owner.node, address.clone());
         }
         routing.owners.record_owner(routing_info.shard, routing_info.owner);
-        routing.owners.record_shard(&call.workload, &call.key, routing_info.shard);
+        let layout = routing_info.layout.as_deref();
+        routing.owners.record_shard(&call.workload, &call.key, routing_info.shard, layout);
     }
 }

@@ -10,6 +10,8 @@ use http_body_util::Full;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
+use shardloom_sharding::map::SHARD_COUNT_MAX;
+use shardloom_sharding::pools::DEFAULT_POOL;
 
 use crate::address::Address;
 use crate::owners::{Owner, OwnerCache};
@@ -53,11 +55,19 @@ struct ShardRow {
     epoch: Epoch,
 }
 
+#[derive(Deserialize)]
+struct PoolRow {
+    name: String,
+    /// The first and the last shard of each range.
+    ranges: Vec<[u32; 2]>,
+}
+
 /// One node's view of the shard map.
 pub(crate) struct MapSnapshot {
     source: Address,
     nodes: Vec<NodeRow>,
     shards: Vec<ShardRow>,
+    pools: Vec<PoolRow>,
 }
 
 impl MapFetcher {
@@ -75,8 +85,14 @@ impl MapFetcher {
     pub(crate) async fn fetch(&self) -> Result<MapSnapshot, MapError> {
         let mut tried = Vec::new();
         for address in &self.nodes {
-            match tokio::try_join!(self.list(address, "/v1/nodes"), self.list(address, "/v1/shards")) {
-                Ok((nodes, shards)) => return Ok(MapSnapshot { source: address.clone(), nodes, shards }),
+            // Owners are useful without the pools, which a node of 0.2.0 does not list.
+            let pools = async {
+                Ok::<_, String>(self.list::<PoolRow>(address, "/v1/pools").await.unwrap_or_default())
+            };
+            match tokio::try_join!(self.list(address, "/v1/nodes"), self.list(address, "/v1/shards"), pools) {
+                Ok((nodes, shards, pools)) => {
+                    return Ok(MapSnapshot { source: address.clone(), nodes, shards, pools });
+                }
                 Err(message) => tried.push(format!("{address}: {message}")),
             }
         }
@@ -108,8 +124,12 @@ impl MapFetcher {
 impl MapSnapshot {
     /// Merges the snapshot into `owners`, keeping entries that are newer.
     pub(crate) fn merge_into(self, owners: &mut OwnerCache) {
-        if let Ok(shard_count @ 1..) = u32::try_from(self.shards.len()) {
-            owners.record_shard_count(shard_count);
+        // The default layout uses only the shards that the cluster was created with.
+        if let Some(pool) = self.pools.iter().find(|pool| pool.name == DEFAULT_POOL)
+            && let Some(&[0, last]) = pool.ranges.first()
+            && last < SHARD_COUNT_MAX
+        {
+            owners.record_default_shard_count(last + 1);
         }
         owners.retain_members(&self.nodes.iter().map(|row| row.id).collect());
         for NodeRow { id, http } in self.nodes {

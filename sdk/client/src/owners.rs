@@ -25,7 +25,7 @@ pub(crate) struct OwnerCache {
     /// Addresses configured with `named_node`. They override the addresses that nodes advertise.
     pinned: BTreeMap<NodeId, Address>,
     placements: BTreeMap<String, Placement>,
-    shard_count: Option<u32>,
+    default_shard_count: Option<u32>,
 }
 
 impl OwnerCache {
@@ -51,33 +51,32 @@ impl OwnerCache {
         self.addresses.retain(|node, _| members.contains(node));
     }
 
-    /// Records the shard count, which is fixed when a cluster is created.
-    pub(crate) fn record_shard_count(&mut self, shard_count: u32) {
-        if self.shard_count != Some(shard_count) {
-            self.shard_count = Some(shard_count);
+    /// Records the shard count of the default layout, which is fixed when a cluster is created.
+    pub(crate) fn record_default_shard_count(&mut self, shard_count: u32) {
+        if self.default_shard_count != Some(shard_count) {
+            self.default_shard_count = Some(shard_count);
             self.placements.clear();
         }
     }
 
-    /// Records the shard of a workload's key.
-    pub(crate) fn record_shard(&mut self, workload: &str, key: &str, shard: ShardId) {
+    /// Records the shard of a workload's key, and the reply's layout header.
+    pub(crate) fn record_shard(&mut self, workload: &str, key: &str, shard: ShardId, layout: Option<&str>) {
         if !self.placements.contains_key(workload) {
             if self.placements.len() >= WORKLOADS_MAX {
                 self.placements.clear();
             }
-            let placement = self.shard_count.map_or_else(Placement::unknown, Placement::with_shard_count);
-            self.placements.insert(workload.to_owned(), placement);
+            self.placements.insert(workload.to_owned(), Placement::new(self.default_shard_count));
         }
         if let Some(placement) = self.placements.get_mut(workload) {
-            placement.observe(key, shard);
+            placement.observe(key, shard, layout);
         }
     }
 
     /// Returns the address of the key's owner, if known.
     pub(crate) fn owner_address(&self, workload: &str, key: &str) -> Option<&Address> {
-        let shard = match (self.placements.get(workload), self.shard_count) {
+        let shard = match (self.placements.get(workload), self.default_shard_count) {
             (Some(placement), _) => placement.shard(key),
-            (None, Some(shard_count)) => Placement::with_shard_count(shard_count).shard(key),
+            (None, Some(shard_count)) => Placement::new(Some(shard_count)).shard(key),
             (None, None) => None,
         }?;
         let node = self.owners.get(&shard)?.node;
@@ -115,7 +114,7 @@ mod tests {
     #[test]
     fn ignores_owner_of_older_epoch() {
         let mut owners = owners();
-        owners.record_shard_count(4);
+        owners.record_default_shard_count(4);
         let shard = shard_of_str("k", 4);
         owners.record_owner(shard, owner(1, 5));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(1)));
@@ -131,7 +130,7 @@ mod tests {
     fn learns_owner_without_shard_count() {
         let mut owners = owners();
         let shard = shard_of_str("k", 1024);
-        owners.record_shard("w", "k", shard);
+        owners.record_shard("w", "k", shard, None);
         owners.record_owner(shard, owner(2, 1));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(2)));
         assert_eq!(owners.owner_address("other", "k"), None);
@@ -140,7 +139,7 @@ mod tests {
     #[test]
     fn owner_without_address_is_none() {
         let mut owners = owners();
-        owners.record_shard_count(1);
+        owners.record_default_shard_count(1);
         owners.record_owner(ShardId(0), owner(3, 1));
         assert_eq!(owners.owner_address("w", "k"), None);
     }
@@ -148,7 +147,7 @@ mod tests {
     #[test]
     fn pinned_address_overrides_and_survives_removal() {
         let mut owners = owners();
-        owners.record_shard_count(1);
+        owners.record_default_shard_count(1);
         owners.record_owner(ShardId(0), owner(1, 1));
         owners.pin_address(NodeId(1), address(9));
         assert_eq!(owners.owner_address("w", "k"), Some(&address(9)));
@@ -162,7 +161,7 @@ mod tests {
     fn limits_cached_workloads() {
         let mut owners = owners();
         for number in 0..=WORKLOADS_MAX {
-            owners.record_shard(&format!("w{number}"), "k", ShardId(0));
+            owners.record_shard(&format!("w{number}"), "k", ShardId(0), None);
         }
         assert!(owners.placements.len() <= WORKLOADS_MAX);
     }

@@ -7,12 +7,13 @@ use shardloom::config::limits::Limits;
 use shardloom_harness::http::call_path;
 
 use crate::client::key_owned_by;
-use crate::test_cluster::{Link, TestCluster, long_timeouts};
+use crate::guests::guest;
+use crate::test_cluster::{Link, SHARDS, TestCluster, long_timeouts};
 use crate::wait::until;
 
 /// Returns the epoch of a key's shard.
 fn epoch(cluster: &TestCluster, key: &str) -> u64 {
-    cluster.view(0).map.epoch(shardloom_sharding::key::shard_of_str(key, crate::test_cluster::SHARDS)).0
+    cluster.view(0).map.epoch(shardloom_sharding::key::shard_of_str(key, SHARDS)).0
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -36,6 +37,23 @@ async fn call_runs_on_owner() {
         }
     }
     assert_eq!(cluster.server(0).metrics.calls_forwarded.get(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reply_reports_layout_unless_default() {
+    let cluster = TestCluster::start(1).await;
+    let client = cluster.client(0);
+    client.deploy("word-count").await;
+    assert_eq!(client.admin("PUT", "/v1/pools/other", br#"{"shard_count": 2}"#).await.status, 200);
+    let component = client.upload(&guest("word-count")).await;
+    let manifest = serde_json::json!({ "component": component, "pools": { "pool": "other" } }).to_string();
+    let deploy_reply = client.admin("PUT", "/v1/workloads/pooled", manifest.as_bytes()).await;
+    assert_eq!(deploy_reply.status, 200, "{}", deploy_reply.text());
+
+    let reply = client.call("pooled", "k", "add", b"").await;
+    assert_eq!(reply.header("shardloom-layout"), format!("{SHARDS}-{}", SHARDS + 1));
+    let reply = client.call("word-count", "k", "add", b"").await;
+    assert_eq!((reply.status, reply.headers.get("shardloom-layout")), (200, None));
 }
 
 #[tokio::test(flavor = "multi_thread")]

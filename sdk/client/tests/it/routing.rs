@@ -12,6 +12,7 @@ use tokio::net::TcpListener;
 use crate::node::{MockNode, MockResponse, UNREACHABLE_URL};
 
 const SHARD_COUNT: u32 = 1024;
+const ADDED_SHARDS: u32 = 1024;
 
 /// Returns a reply for key `k`, as sent by the owner or a forwarding node.
 fn success_from(node: u64, epoch: u64, http: Option<SocketAddr>) -> MockResponse {
@@ -129,15 +130,22 @@ async fn falls_back_when_owner_dies() {
     assert_eq!(reply.asked.to_string(), other.url());
 }
 
-/// Starts a node that forwards calls and serves a map in which node 2 owns every shard.
+/// Starts a node that forwards calls and serves a map in which node 2 owns every shard of the default layout.
+/// The pool has since grown by shards that have no owner.
 async fn node_with_map(owner_address: SocketAddr) -> MockNode {
     let nodes = json!([{ "id": "0000000000000002", "http": owner_address.to_string() }]).to_string();
-    let shards: Vec<_> = (0..SHARD_COUNT)
-        .map(|shard| json!({ "shard": shard, "owner": "0000000000000002", "epoch": 5 }))
+    let shards: Vec<_> = (0..SHARD_COUNT + ADDED_SHARDS)
+        .map(|shard| {
+            let owner = (shard < SHARD_COUNT).then_some("0000000000000002");
+            json!({ "shard": shard, "owner": owner, "epoch": 5 })
+        })
         .collect();
     let shards = json!(shards).to_string();
+    let ranges = [[0, SHARD_COUNT - 1], [SHARD_COUNT, SHARD_COUNT + ADDED_SHARDS - 1]];
+    let pools = json!([{ "name": "default", "ranges": ranges }]).to_string();
     MockNode::scripted(move |path, _| match path {
         "/v1/nodes" => MockResponse::Raw(200, nodes.clone()),
+        "/v1/pools" => MockResponse::Raw(200, pools.clone()),
         "/v1/shards" => MockResponse::Raw(200, shards.clone()),
         _ => success_from(2, 5, None),
     })
@@ -150,6 +158,7 @@ async fn fetched_map_routes_first_call_directly() {
     let seed = node_with_map(owner.address).await;
     let client = Client::builder().node(seed.url()).token("secret").build().unwrap();
     client.read_map().await.unwrap();
+    assert!((0..100).all(|key| client.owner("w", &key.to_string()).is_some()));
     assert!(seed.calls().iter().all(|list| list.headers["authorization"] == "Bearer secret"));
     let reply = client.call(&call()).await.unwrap();
     assert_eq!(reply.asked.to_string(), owner.url());

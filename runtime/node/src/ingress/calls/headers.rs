@@ -10,12 +10,13 @@ use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
-use shardloom_api::calls::CLUSTER_HEADER;
+use shardloom_api::calls::{CLUSTER_HEADER, LAYOUT_HEADER};
 use shardloom_control::AccessTokens;
 use shardloom_host::fields;
 use shardloom_protocol::call::ReplySource;
 use shardloom_sharding::ids::{ClusterId, Epoch};
 
+use super::layout_header;
 use crate::access::token_secret;
 use crate::calls::outcome::CallLocation;
 use crate::problem::{Code, NodeResponseMarker, Problem};
@@ -34,6 +35,8 @@ const NODE: HeaderName = HeaderName::from_static("shardloom-node");
 const NODE_HTTP: HeaderName = HeaderName::from_static("shardloom-node-http");
 /// The shard that the call ran on.
 const SHARD: HeaderName = HeaderName::from_static("shardloom-shard");
+/// The shards of the workload, unless it has the default layout.
+const LAYOUT: HeaderName = HeaderName::from_static(LAYOUT_HEADER);
 /// The epoch that the call ran in.
 const EPOCH: HeaderName = HeaderName::from_static("shardloom-epoch");
 /// The workload version that ran the call.
@@ -182,7 +185,7 @@ pub fn set_by_node(headers: &HeaderMap) -> HeaderMap {
 }
 
 /// Adds the headers that say where a call ran.
-pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &View) {
+pub fn add_location(headers: &mut HeaderMap, workload: &str, location: &CallLocation, view: &View) {
     // The values share one allocation.
     let mut buffer = BytesMut::with_capacity(LOCATION_BYTES);
     let mut add = |name, value: &dyn Display| {
@@ -198,6 +201,11 @@ pub fn add_location(headers: &mut HeaderMap, location: &CallLocation, view: &Vie
         add(NODE_HTTP, &member.http);
     }
     add(SHARD, &location.shard.0);
+    if let Some(workload) = view.workloads.get(workload)
+        && let Some(layout) = layout_header::value(workload.spec.layout(), &view.pools)
+    {
+        add(LAYOUT, &layout);
+    }
     add(EPOCH, &location.epoch.0);
     add(VERSION, &location.version);
     if location.reply_source == ReplySource::Before {
@@ -236,7 +244,7 @@ pub(super) fn remove_own(headers: &mut HeaderMap) {
 
 /// Removes the headers with which a client would go to a shard's owner. A gateway's client cannot use them.
 pub(super) fn remove_routing(headers: &mut HeaderMap) {
-    for name in [NODE_HTTP, SHARD, EPOCH] {
+    for name in [NODE_HTTP, SHARD, LAYOUT, EPOCH] {
         headers.remove(name);
     }
 }
@@ -319,6 +327,7 @@ mod tests {
     fn guest_cannot_set_reserved_headers() {
         let pairs = [
             ("shardloom-node", "x"),
+            (LAYOUT_HEADER, "0-0"),
             ("clear-site-data", "\"*\""),
             // A service worker with scope `/` would control the node's dashboard.
             ("service-worker-allowed", "/"),

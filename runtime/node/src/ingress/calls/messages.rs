@@ -63,7 +63,7 @@ pub async fn send(State(server): State<Arc<NodeServer>>, request: Request) -> Re
     if let Ok(location) = HeaderValue::try_from(location) {
         response.headers_mut().insert(header::LOCATION, location);
     }
-    headers::add_location(response.headers_mut(), &call_response.location, &view);
+    headers::add_location(response.headers_mut(), &workload, &call_response.location, &view);
     response
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod gateway;
 pub(crate) mod grpc;
 pub mod headers;
 mod interrupt;
+mod layout_header;
 pub mod live;
 pub(crate) mod login;
 pub mod messages;
@@ -498,7 +499,7 @@ pub(super) fn respond(
     let result = result.and_then(|answer| reserve_reply_bytes(server, workload, answer));
     let view = record_metrics(server, workload, &result, started);
     match result {
-        Ok(answer) => guest_response(answer, default_type, &view),
+        Ok(answer) => guest_response(workload, answer, default_type, &view),
         Err(problem) => problem_response(problem),
     }
 }
@@ -569,7 +570,12 @@ fn problem_response(problem: Problem) -> Response {
 }
 
 /// Converts a guest's answer to an HTTP response.
-fn guest_response(call_response: CallResponse, default_type: Option<&'static str>, view: &View) -> Response {
+fn guest_response(
+    workload: &str,
+    call_response: CallResponse,
+    default_type: Option<&'static str>,
+    view: &View,
+) -> Response {
     let location = call_response.location;
     let mut response = match call_response.result {
         Ok(mut reply) => {
@@ -586,7 +592,7 @@ fn guest_response(call_response: CallResponse, default_type: Option<&'static str
         }
         Err(failure) => failure_problem(failure).with_epoch(location.epoch).into_response(),
     };
-    headers::add_location(response.headers_mut(), &location, view);
+    headers::add_location(response.headers_mut(), workload, &location, view);
     response
 }
 
