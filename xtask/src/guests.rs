@@ -12,7 +12,7 @@ use crate::wasm_target::{self, TARGET, Toolchain, repository, run};
 use crate::{c_guest, javascript_guest, parallel, python_guest};
 
 /// The Rust guests, which are the members of the `guests/` workspace.
-const RUST_GUESTS: [&str; 34] = [
+const RUST_GUESTS: [&str; 36] = [
     "bank",
     "by-busy-time",
     "by-range",
@@ -22,7 +22,9 @@ const RUST_GUESTS: [&str; 34] = [
     "by-workload",
     "closing",
     "counter",
+    "drifting-pool-function",
     "faulty",
+    "faulty-pool-function",
     "faulty-shard-function",
     "faulty-weigher",
     "favour-tenants",

@@ -110,6 +110,8 @@ pub struct Plan {
 pub struct PlannedMove {
     /// The shard number.
     pub shard: u32,
+    /// The shard's pool.
+    pub pool: String,
     /// The current owner.
     pub from: Option<String>,
     /// The target owner.

@@ -82,6 +82,8 @@ pub struct ReshardRequest {
     pub built_in_shard_function: bool,
     /// Whether to only report what would move.
     pub dry_run: bool,
+    /// Whether to drop the idempotency records that do not fit on the new shards, instead of failing.
+    pub drop_idempotency_records: bool,
     /// How long running calls and undelivered messages may delay the copy, in milliseconds. The default is
     /// 5,000.
     pub wait_ms: Option<u32>,
@@ -109,6 +111,6 @@ pub struct ReshardReport {
     pub moved_bytes: u64,
     /// The time for which writes waited, in milliseconds. For a dry run, it is an estimate.
     pub pause_ms: u64,
-    /// The number of idempotency records that did not fit on the new shards.
+    /// The number of records that `drop_idempotency_records` has dropped.
     pub dropped_records: u64,
 }

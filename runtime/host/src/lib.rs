@@ -144,8 +144,6 @@ pub use slots::instances_max;
 pub use stop::{GuestTrap, LimitHit, TimeoutKind};
 pub use streams::{BodyError, BodyPart, BodyStreams, IncomingBody, ResponseStreamError};
 pub use weigher::{ShardLoad, Weigher, WeigherError, WorkloadLoad};
-pub use world::{
-    World, imports_messages, imports_placement, imports_queries, missing_imports, outgoing_http,
-};
+pub use world::{World, imports_messages, imports_queries, level_12_import, missing_imports, outgoing_http};
 
 pub use self::http::BUFFERED_REQUEST_BYTES_MAX;

@@ -85,6 +85,13 @@ const TRANSACTION: &str = "shardloom:shard/transaction@0.1.";
 const RANGES: &str = "shardloom:shard/ranges@0.1.";
 const PLACEMENT: &str = "shardloom:shard/placement@0.1.";
 const SQL: &str = "shardloom:shard/sql@0.1.";
+const LEVEL_12_IMPORTS: [&str; 5] = [
+    "shardloom:shard/intl@0.1.",
+    "shardloom:shard/objects@0.1.",
+    "shardloom:shard/partial-commits@0.1.",
+    "shardloom:shard/sql-cursors@0.1.",
+    PLACEMENT,
+];
 
 /// The export of a shard handler.
 const HANDLER: &str = "shardloom:shard/handler@0.1.";
@@ -187,9 +194,10 @@ pub fn imports_queries(imports: &[String]) -> bool {
     imports.iter().any(|import| matches_pattern(QUERIES, import))
 }
 
-/// Returns whether a component can read its pool, zone and labels.
-pub fn imports_placement(imports: &[String]) -> bool {
-    imports.iter().any(|import| matches_pattern(PLACEMENT, import))
+/// Returns an imported interface that release 0.2.0 lacks.
+pub fn level_12_import(imports: &[String]) -> Option<&str> {
+    let is_new = |import: &&str| LEVEL_12_IMPORTS.iter().any(|pattern| matches_pattern(pattern, import));
+    imports.iter().map(String::as_str).find(is_new)
 }
 
 /// Returns whether a component can use SQL.

@@ -196,6 +196,8 @@ pub enum PeerRequest {
     Operation(Box<ForwardedOperation>),
     /// Runs a step of a reshard on the shards that the receiver serves.
     Reshard(Box<ReshardRequest>),
+    /// Asks whether the receiver can write this many bytes without filling its disk.
+    HasSpace(u64),
 }
 
 /// The reply to the corresponding [`PeerRequest`]. String errors are human-readable reasons.
@@ -273,6 +275,7 @@ pub enum PeerReply {
     HistoryLosses(Vec<String>),
     MethodCounts(Vec<(VersionCount, Vec<MethodCount>)>),
     Resharded(ReshardReply),
+    HasSpace(bool),
 }
 
 /// The deployed workloads that one node cannot run, because it has not compiled one of their components.

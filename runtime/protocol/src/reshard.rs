@@ -59,11 +59,25 @@ pub struct CopySummary {
     pub moved_bytes: u64,
     /// The size on the fullest old shard, as counted for `state_bytes`.
     pub fullest_old_bytes: u64,
-    /// The size on each new shard, counted in the same way.
-    pub new_bytes: BTreeMap<ShardId, u64>,
+    pub new_sizes: BTreeMap<ShardId, ShardSize>,
     /// The number of idempotency records that did not fit.
     pub dropped_records: u64,
     pub counters: SharedCounters,
+}
+
+/// The size of a workload's rows on one shard, in bytes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ShardSize {
+    /// The part that counts for `state_bytes`.
+    pub metered: u64,
+    pub total: u64,
+}
+
+impl ShardSize {
+    pub fn add(&mut self, other: ShardSize) {
+        self.metered += other.metered;
+        self.total += other.total;
+    }
 }
 
 impl CopySummary {
@@ -74,8 +88,8 @@ impl CopySummary {
         self.moved_objects += other.moved_objects;
         self.moved_bytes += other.moved_bytes;
         self.fullest_old_bytes = self.fullest_old_bytes.max(other.fullest_old_bytes);
-        for (shard, bytes) in other.new_bytes {
-            *self.new_bytes.entry(shard).or_default() += bytes;
+        for (shard, size) in other.new_sizes {
+            self.new_sizes.entry(shard).or_default().add(size);
         }
         self.dropped_records += other.dropped_records;
         let (own, other) = (self.counters, other.counters);

@@ -55,6 +55,8 @@ pub(crate) enum Scenario {
     Replacement,
     /// Every node runs one whole release of an application, whichever command or node dies
     Releases,
+    /// A write within a region does not wait for a distant one, and a region without the voters stops
+    Regions,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize, Deserialize)]

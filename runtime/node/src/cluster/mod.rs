@@ -118,6 +118,12 @@ impl ClusterClient {
         self.handle.serving().long_calls()
     }
 
+    /// Returns whether this node can write `bytes` without making its disk full.
+    pub async fn has_space_for(&self, bytes: u64) -> bool {
+        let space = self.handle.space().clone();
+        tokio::task::spawn_blocking(move || space.has_space_for(bytes)).await.unwrap_or(false)
+    }
+
     /// Returns the epoch in which this node serves a shard, for readers that run no call.
     pub fn serving_epoch(&self, shard: ShardId) -> Option<Epoch> {
         self.handle.serving().accepting_epoch(shard)

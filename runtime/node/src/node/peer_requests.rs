@@ -168,6 +168,7 @@ impl NodeServer {
             PeerRequest::RestoreRows(rows) => {
                 PeerReply::RestoredRows(Box::pin(restore::write_rows_local(self, rows)).await)
             }
+            PeerRequest::HasSpace(bytes) => PeerReply::HasSpace(self.cluster.has_space_for(bytes).await),
             PeerRequest::Reshard(request) => PeerReply::Resharded(reshard::serve(self, *request).await),
             PeerRequest::ReadDatabase(request) => {
                 PeerReply::ReadDatabase(Box::pin(database_export::read_local(self, request)).await)

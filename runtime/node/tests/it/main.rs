@@ -36,6 +36,7 @@ mod queries;
 mod rejections;
 mod relays;
 mod releases;
+mod reshard;
 mod residents;
 mod restore;
 mod room;

@@ -14,6 +14,10 @@ use super::{
 };
 use crate::state::StateError;
 
+/// Maximum number of records on a new shard, which can receive those of many full ones. Selecting them takes
+/// about 100 MB of memory. Later calls evict the excess over [`RECORDS_MAX`], oldest first.
+const MERGED_RECORDS_MAX: u64 = 10 * RECORDS_MAX;
+
 type OwnerHash = [u8; OWNER_BYTES];
 type RecordName = [u8; NAME_BYTES];
 
@@ -110,7 +114,7 @@ pub(crate) fn without_reply(row: &[u8], staged: &[u8]) -> Result<Bytes, StateErr
     Ok([write(&header)?, encode(&IdempotencyRecord { reply: None, ..record }, owner)?].concat().into())
 }
 
-/// Selects the newest [`RECORDS_MAX`] of the staged records of a new shard.
+/// Selects the newest [`MERGED_RECORDS_MAX`] of the staged records of a new shard.
 #[derive(Default)]
 pub(crate) struct RecordSelection {
     by_name: BTreeMap<RecordName, StagedHeader>,
@@ -128,7 +132,7 @@ impl RecordSelection {
             self.by_age.remove(&(other.age, name));
         }
         self.by_age.insert((header.age, name));
-        if self.by_age.len() as u64 > RECORDS_MAX
+        if self.by_age.len() as u64 > MERGED_RECORDS_MAX
             && let Some((_, oldest)) = self.by_age.pop_last()
         {
             self.by_name.remove(&oldest);
@@ -199,4 +203,22 @@ fn parse_staged<'a>(
     let name = name.ok_or_else(|| StateError::new("the name of an idempotency record is corrupt"))?;
     let (header, value) = postcard::take_from_bytes(staged).map_err(decode_error)?;
     Ok((name, header, value))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn selection_counts_the_records_over_its_limit() {
+        let mut selection = RecordSelection::default();
+        for number in 0..MERGED_RECORDS_MAX + 2 {
+            let header =
+                StagedHeader { is_copy: false, age: RecordAge { micros: number, successors: number } };
+            let row = [&[RECORD][..], &u128::from(number).to_be_bytes()].concat();
+            selection.add(&row, &write(&header).unwrap()).unwrap();
+        }
+        assert_eq!(selection.dropped(), 2);
+        assert_eq!(selection.by_age.last().unwrap().0.micros, MERGED_RECORDS_MAX - 1);
+    }
 }

@@ -24,7 +24,8 @@ use crate::replies::reshard::{RecordRenumbering, RecordSelection, without_reply}
 use crate::rows::{AuxiliaryKind, HISTORY_HEADS, RowKind};
 use crate::state::StateError;
 
-type Row = (Bytes, Bytes);
+/// A key and its value.
+pub type Row = (Bytes, Bytes);
 
 fn kinds(range: Range<u8>) -> Range<Bytes> {
     Bytes::from(vec![range.start])..Bytes::from(vec![range.end])

@@ -595,7 +595,7 @@ fn records_keep_their_age() {
 }
 
 #[test]
-fn merged_shard_keeps_the_newest_records() {
+fn merged_shard_keeps_all_records_and_the_newest_replies() {
     let (mut cluster, keys) = (Cluster::new(MANY), ["ada", "bob"]);
     assert_ne!(MANY.shard_of("a", keys[0]), MANY.shard_of("a", keys[1]));
     let count = RECORDS_MAX / 2 + 1;
@@ -604,14 +604,13 @@ fn merged_shard_keeps_the_newest_records() {
         (0..count).for_each(|id| record(cluster.state(("a", key)), &call(key, id), Duration::from_millis(1)));
     }
     let (mut cluster, dropped) = cluster.reshard(ONE, &cluster.plan(ONE)).unwrap();
-    assert_eq!(dropped, 2);
+    assert_eq!(dropped, 0);
     let state = cluster.state(ADA);
     for key in keys {
         let status = |id| call(key, id).look_up(state).unwrap();
         let first_with_reply = count - REPLIES_MAX / 2;
-        assert_eq!(status(0), IdempotencyStatus::Unknown);
         assert!(
-            [1, first_with_reply - 1].into_iter().all(|id| status(id) == IdempotencyStatus::Replied(1, None))
+            [0, first_with_reply - 1].into_iter().all(|id| status(id) == IdempotencyStatus::Replied(1, None))
         );
         assert!(matches!(status(first_with_reply), IdempotencyStatus::Replied(1, Some(_))));
     }

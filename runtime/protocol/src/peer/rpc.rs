@@ -136,6 +136,7 @@ rpcs! {
     ReadShard(super::ReadShard) => ReadShard(Result<ShardPart, TransferError>);
     RestoreRows(super::RestoreRows) => RestoredRows(Result<(), TransferError>);
     Reshard(Box<ReshardRequest>) => Resharded(ReshardReply);
+    HasSpace(u64) => HasSpace(bool);
 
     // Objects, timers and messages
     Objects(ObjectsRequest) => Objects(Result<NodePage<String>, String>);

@@ -4,9 +4,9 @@ import { jsonType } from "../../src/cloudflare/variable.js";
 import { Table } from "./config-file.js";
 
 const GATEWAY_FIELDS = ["callers", "hosts", "origins", "reuse", "stream"];
-const OBJECT_FIELDS = ["history", "key_limits"];
+const OBJECT_FIELDS = ["history", "key_limits", "pool"];
 const SHARED_FIELDS = ["allow_missing_imports", "config", "grants", "limits", "links", "timeout"];
-const ENVIRONMENT_FIELDS = ["callers", "config", "grants", "history", "hosts", "key_limits", "limits", "links", "origins", "timeout"];
+const ENVIRONMENT_FIELDS = ["callers", "config", "grants", "history", "hosts", "key_limits", "limits", "links", "origins", "pool", "timeout"];
 /** The other limits concern state, which a gateway lacks. */
 const GATEWAY_LIMITS = ["deadline_ms", "log_bytes_per_s", "memory_bytes", "reply_bytes", "table_elements"];
 

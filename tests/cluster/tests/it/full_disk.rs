@@ -20,13 +20,13 @@ const WATERMARKS: &str = "limits.disk_low_bytes=67108864,limits.disk_high_bytes=
 /// Timeout for shards to move off a full disk, or back.
 const MOVE_TIMEOUT: Duration = Duration::from_secs(180);
 
-fn options(nodes: usize) -> Result<ClusterOptions> {
+pub(crate) fn options(nodes: usize) -> Result<ClusterOptions> {
     let flags = ["--set", WATERMARKS].map(str::to_owned).into();
     Ok(ClusterOptions { flags, ..ClusterOptions::new(nodes)? })
 }
 
 /// Restarts node 0 with its data on a small disk. Returns `None` if this machine cannot mount one.
-fn restart_on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
+pub(crate) fn restart_on_small_disk(cluster: &mut Cluster) -> Result<Option<SmallDisk>> {
     ensure!(cluster.terminate(0).is_ok(), "the node did not shut down");
     let data = cluster.node(0).data_directory();
     let saved_data = data.with_extension("aside");

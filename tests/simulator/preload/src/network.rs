@@ -27,7 +27,7 @@ pub(crate) fn send(machine: usize, source: SocketAddrV4, destination: SocketAddr
         world.count(Effect::PacketDuplicated);
     }
     for _ in 0..=u8::from(is_duplicated) {
-        let mut arrives_at = world.now.get() + world.timing.get().packet_latency;
+        let mut arrives_at = world.now.get() + world.timing.get().packet_latency + link.distance.get();
         if link.jitter.get() > 0 {
             world.count(Effect::PacketDelayed);
             arrives_at += world.random.up_to(link.jitter.get());

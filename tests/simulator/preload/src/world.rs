@@ -143,6 +143,8 @@ pub struct Link {
     pub is_cut: Cell<bool>,
     pub loss_one_in: Cell<u64>,
     pub duplicate_one_in: Cell<u64>,
+    /// The delay of every packet. Unlike the faults, it outlasts a repair.
+    pub distance: Cell<u64>,
     /// The longest additional delay. It differs for each packet, so packets overtake each other.
     pub jitter: Cell<u64>,
     /// No packet that is sent from now on arrives before this time.

@@ -5,6 +5,7 @@ mod bootstrap;
 mod history;
 mod ledger;
 mod liveness;
+mod regions;
 mod releases;
 mod replacement;
 pub(crate) mod reshards;
@@ -47,6 +48,7 @@ pub(crate) fn run(plan: &Plan, nemesis: &mut Nemesis) -> Result<()> {
         }
         Scenario::Procedures => procedure(plan.seed),
         Scenario::Bootstrap => bootstrap::run(plan, random),
+        Scenario::Regions => regions::run(plan),
     }
 }
 
@@ -60,7 +62,7 @@ pub(crate) fn injects(scenario: Scenario, kind: FaultKind) -> bool {
         | Scenario::Replacement
         | Scenario::Releases => true,
         Scenario::Liveness => liveness::KINDS.contains(&kind),
-        Scenario::Procedures | Scenario::Bootstrap => false,
+        Scenario::Procedures | Scenario::Bootstrap | Scenario::Regions => false,
     }
 }
 

@@ -2,7 +2,8 @@
 
 use std::process::Stdio;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use shardloom_api::operations::OperationType;
@@ -11,19 +12,19 @@ use shardloom_harness::Cluster;
 use shardloom_harness::clients::run_clients_during;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::random::Random;
-use shardloom_preload::log;
+use shardloom_preload::{log, world};
 
 use crate::faults::sleep_up_to;
 use crate::plan::{Plan, Stream};
-use crate::report::ReshardCounts;
+use crate::report::{FAULT_SOURCE, ReshardCounts};
 
 const POOLS: [&str; 2] = ["default", "other"];
 /// The share of seeds that reshard. The others keep their calls free of pauses.
 const SEEDS_PERCENT: usize = 67;
-/// The longest pause between two commands.
-const PAUSE_MAX: Duration = Duration::from_secs(3);
-/// The longest time until a reshard is aborted. Many finish within it.
-const ABORT_MAX: Duration = Duration::from_millis(100);
+/// The longest pause between two commands. Each seed picks one.
+const PAUSES_MAX: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(3)];
+/// The time for which a node is cut off during a reshard. Its shards fail over within it.
+const ISOLATION: Duration = Duration::from_secs(3);
 
 static COMPLETED: AtomicU64 = AtomicU64::new(0);
 static ABORTED: AtomicU64 = AtomicU64::new(0);
@@ -45,18 +46,21 @@ pub(super) fn during<T>(
         return action(cluster);
     }
     cluster.cli(&["pool", "create", POOLS[1], "--shards", random.pick(&["1", "2", "5"])])?;
-    let cli = cluster.command_line();
+    let (cli, pause_max) = (cluster.command_line(), *random.pick(&PAUSES_MAX));
+    // The cluster must be free of faults while its recovery is checked.
+    let end = Instant::now() + plan.duration();
     let operate = |mut random: Random, stop: &AtomicBool| {
-        while !stop.load(Ordering::Relaxed) {
-            sleep_up_to(&mut random, PAUSE_MAX);
+        let mut usual_duration = Duration::ZERO;
+        while Instant::now() < end && !stop.load(Ordering::Relaxed) {
             let (first, mut cli) = (random.below(cli.servers.len()), cli.clone());
             cli.servers.rotate_left(first);
             // Commands may fail during faults.
             let _ = if random.percent(15) {
                 grow(&cli, &mut random)
             } else {
-                reshard(&cli, workloads, &mut random)
+                reshard(&cli, workloads, &mut usual_duration, &mut random)
             };
+            sleep_up_to(&mut random, pause_max);
         }
         Ok(())
     };
@@ -75,19 +79,45 @@ fn grow(cli: &CommandLine, random: &mut Random) -> Result<()> {
     cli.run(&["pool", "set", &pool.name, "--shards", &count]).map(drop)
 }
 
-fn reshard(cli: &CommandLine, workloads: &[&str], random: &mut Random) -> Result<()> {
+/// A reshard is too short for the scenario's faults to hit all its steps, so this disturbs it within
+/// `usual_duration`, which is that of the last undisturbed one.
+fn reshard(
+    cli: &CommandLine,
+    workloads: &[&str],
+    usual_duration: &mut Duration,
+    random: &mut Random,
+) -> Result<()> {
     let arguments = ["reshard", random.pick(workloads), "--pool", random.pick(&POOLS)];
     log("operator", &format!("{} --server {}", arguments.join(" "), cli.servers[0]));
     let child = cli.command(&arguments)?.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-    if random.percent(25) {
-        sleep_up_to(random, ABORT_MAX);
-        let _ = abort(cli);
+    let started = Instant::now();
+    let is_disturbed = !usual_duration.is_zero() && random.percent(50);
+    if is_disturbed {
+        sleep_up_to(random, *usual_duration);
+        if random.percent(50) { drop(abort(cli)) } else { isolate(random.below(cli.servers.len())) }
     }
     let output = child.wait_with_output()?;
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
     log("operator", &text);
-    COMPLETED.fetch_add(text.contains("writes waited").into(), Ordering::Relaxed);
+    if text.contains("writes waited") {
+        COMPLETED.fetch_add(1, Ordering::Relaxed);
+        if !is_disturbed {
+            *usual_duration = started.elapsed();
+        }
+    }
     Ok(())
+}
+
+/// Delays all packets from and to a node.
+fn isolate(node: usize) {
+    log(FAULT_SOURCE, &format!("holding the packets of node-{} for {ISOLATION:?}", node + 1));
+    let (links, until) = (&world().links, world().now.get() + ISOLATION.as_nanos() as u64);
+    for other in (0..links.len()).filter(|other| *other != node) {
+        for link in [&links[node][other], &links[other][node]] {
+            link.held_until.set(link.held_until.get().max(until));
+        }
+    }
+    thread::sleep(ISOLATION);
 }
 
 fn abort(cli: &CommandLine) -> Result<()> {

@@ -36,7 +36,7 @@ fn assert_finds(mutation: &str, arguments: &str) {
 
 #[test]
 fn each_scenario_passes() {
-    assert_passes("--seeds=9 --seconds=8");
+    assert_passes("--seeds=10 --seconds=8");
 }
 
 #[test]

@@ -5,16 +5,16 @@ use std::path::PathBuf;
 
 use clap::Args;
 use indicatif::HumanBytes;
+use shardloom_api::plan::{Levelling, NodeOutlook, PLAN, Plan as Planned, PlanQuery, PlannedMove};
+use shardloom_api::weigher::BuiltInWeigher;
+use shardloom_sharding::pools::DEFAULT_POOL;
 
 use crate::client::{Client, LONG_TIMEOUT};
-use crate::commands::deployment::deploy::parse_key_value;
-use crate::commands::deployment::deploy::resolve_and_upload;
+use crate::commands::deployment::deploy::{parse_key_value, resolve_and_upload};
 use crate::global::Global;
 use crate::node_selector;
 use crate::project::ProjectKind;
 use crate::table::{Align, Table};
-use shardloom_api::plan::{Levelling, NodeOutlook, PLAN, Plan as Planned, PlanQuery, PlannedMove};
-use shardloom_api::weigher::BuiltInWeigher;
 
 /// Maximum number of moves in text output. JSON output lists all.
 const LISTED_MAX: usize = 40;
@@ -42,7 +42,7 @@ pub struct Plan {
     /// Simulate draining this node. Can be repeated.
     #[arg(long, value_name = "NODE")]
     without: Vec<String>,
-    /// Simulate adding this many empty nodes of average capacity.
+    /// Simulate adding this many empty nodes of average capacity, which every pool admits.
     #[arg(long, value_name = "N", default_value_t = 0)]
     with_nodes: u32,
 }
@@ -160,7 +160,10 @@ fn format_moves(moves: &[PlannedMove]) -> String {
             planned_move.gains.join(","),
             planned_move.loses.join(","),
             planned_move.copy_bytes.map(|bytes| HumanBytes(bytes).to_string()).unwrap_or_default(),
-            planned_move.why.clone(),
+            match planned_move.pool.as_str() {
+                "" | DEFAULT_POOL => planned_move.why.clone(),
+                pool => format!("pool {pool}: {}", planned_move.why),
+            },
         ]);
     }
     let overflow = moves.len().saturating_sub(LISTED_MAX);

@@ -13,8 +13,8 @@ use shardloom_protocol::layout::PoolLayout;
 
 use crate::client::Client;
 use crate::commands::deployment::deploy::resolve_and_upload;
-use crate::commands::develop::build::wrangler;
-use crate::deploy_options::parse_pool_prefix;
+use crate::commands::develop::build::wrangler::{self, PreparedProject, Purpose};
+use crate::deploy_options::{DeployOptions, parse_pool_prefix};
 use crate::global::Global;
 use crate::progress;
 use crate::project::{Project, ProjectKind, is_built_in};
@@ -49,6 +49,11 @@ pub struct Reshard {
     /// Seconds for which running calls and undelivered messages may delay the copy. The default is 5.
     #[arg(long, value_name = "SECONDS")]
     wait: Option<u16>,
+    /// Drop the idempotency records that do not fit on the new shards, instead of failing.
+    ///
+    /// A retry of one of their calls then runs again.
+    #[arg(long)]
+    drop_idempotency_records: bool,
 }
 
 /// The parts of a layout to change. All others stay.
@@ -81,7 +86,12 @@ impl Reshard {
         let mut reports = serde_json::Map::new();
         for (name, request) in requests {
             let wait_ms = self.wait.map(|seconds| u32::from(seconds) * 1_000);
-            let request = ReshardRequest { dry_run: self.dry_run, wait_ms, ..request };
+            let request = ReshardRequest {
+                dry_run: self.dry_run,
+                drop_idempotency_records: self.drop_idempotency_records,
+                wait_ms,
+                ..request
+            };
             let spinner = progress::spinner(format!("resharding {name}"));
             let response = client.request(&RESHARD, &name, &(), &request, RESHARD_TIMEOUT);
             spinner.finish_and_clear();
@@ -101,12 +111,10 @@ impl Reshard {
             "a project's manifest states its layout: change it there, or name a workload"
         );
         let (root, deployed) = (Path::new(&self.target), client.read(&LIST)?.value);
-        ensure!(
-            !wrangler::is_project(root),
-            "for a Wrangler project, name the workload that has its objects instead"
-        );
+        let PreparedProject { root, environment, .. } =
+            wrangler::prepare(root, self.env.as_deref(), &DeployOptions::default(), Purpose::DeployBuilt)?;
         let projects =
-            Project::open_as(root, ProjectKind::Workload)?.with_listed(root, self.env.as_deref())?;
+            Project::open_as(&root, ProjectKind::Workload)?.with_listed(&root, environment.as_deref())?;
         let mut requests = Vec::new();
         for (directory, project) in projects {
             let name = project.workload_name();
@@ -173,10 +181,7 @@ fn format_report(name: &str, report: &ReshardReport, is_dry_run: bool) -> String
         Duration::from_millis(report.pause_ms).as_secs_f64(),
     );
     if dropped_records > 0 {
-        text += &format!(
-            "warning: the oldest {dropped_records} idempotency record(s) do not fit on the new shards. If a \
-             client retries one of these calls, it runs again\n"
-        );
+        text += &format!("{dropped_records} idempotency record(s) did not fit\n");
     }
     text
 }

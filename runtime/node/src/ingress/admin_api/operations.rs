@@ -8,7 +8,7 @@ use shardloom_api::operations::{
     StartOperation, StoredBackup,
 };
 use shardloom_control::TokenRole;
-use shardloom_control::admin_operations::{self as control, EndReason, OperationKind};
+use shardloom_control::admin_operations::{self as control, EndReason, OperationKind, ReshardPhase};
 use shardloom_control::operations::{AdminStep, FirstStep, RetainForBackup, StartConversion};
 
 use super::backup::retention_deadline;
@@ -132,6 +132,10 @@ pub fn summarize(operation: &control::AdminOperation) -> OperationSummary {
 }
 
 fn describe(view: &View, operation: &control::AdminOperation) -> AdminOperation {
+    let reshard_phase = match &operation.kind {
+        OperationKind::Reshard(reshard) => Some(reshard.phase),
+        _ => None,
+    };
     let is_staged = |restore| {
         view.restores.staged().is_some_and(|staged| staged.number == restore)
             || operation.kind.workloads().iter().any(|name| view.restores.last_aborted(name) == restore)
@@ -140,8 +144,10 @@ fn describe(view: &View, operation: &control::AdminOperation) -> AdminOperation 
         summary: summarize(operation),
         state: OperationState::Running,
         ended_at: None,
-        replaces_state: operation.restore().is_some(),
-        is_staged: operation.restore().is_some_and(is_staged),
+        replaces_state: operation.restore().is_some()
+            || reshard_phase.is_some_and(|phase| phase != ReshardPhase::Draining),
+        is_staged: operation.restore().is_some_and(is_staged)
+            || matches!(reshard_phase, Some(ReshardPhase::Copying(_))),
         backup: match &operation.kind {
             OperationKind::Restore { backup, .. } => Some(backup.to_string()),
             _ => None,

@@ -17,6 +17,7 @@ use crate::operate::plans;
 use crate::operate::weigh::{self, WeigherChoice};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
+use crate::view::View;
 
 /// Running a component requires the deployer role, as it does everywhere else.
 pub async fn plan(server: Arc<NodeServer>, request: AdminRequest<PlanQuery>) -> Result<Plan, Problem> {
@@ -46,7 +47,7 @@ pub async fn plan(server: Arc<NodeServer>, request: AdminRequest<PlanQuery>) -> 
     let sizes = weigh::state_sizes(&server, &server.cluster.view()).await;
     let preview = plans::preview(&server, plan_request).await?;
     let balance_threshold = Some(server.cluster.view().settings.balance_threshold_percent());
-    Ok(Plan { balance_threshold, ..to_api_plan(&preview, &sizes) })
+    Ok(Plan { balance_threshold, ..to_api_plan(&server.cluster.view(), &preview, &sizes) })
 }
 
 /// `POST /v1/admin/rebalance`. The body may specify a plan.
@@ -67,7 +68,7 @@ pub async fn rebalance(
 
 /// Converts a preview to an API plan, including the bytes that each move copies. `sizes` holds each shard's
 /// state size in bytes, where known.
-fn to_api_plan(preview: &PlanPreview, sizes: &[Option<u64>]) -> Plan {
+fn to_api_plan(view: &View, preview: &PlanPreview, sizes: &[Option<u64>]) -> Plan {
     let hypothetical: BTreeMap<NodeId, String> = preview
         .nodes
         .iter()
@@ -89,6 +90,7 @@ fn to_api_plan(preview: &PlanPreview, sizes: &[Option<u64>]) -> Plan {
     };
     let to_api_move = |planned_move: &PlannedMove| plan::PlannedMove {
         shard: planned_move.shard.0,
+        pool: view.pool_name(planned_move.shard).to_owned(),
         from: planned_move.from.map(|node| node.to_string()),
         to: name(planned_move.to),
         gains: names(&planned_move.gains),
@@ -98,14 +100,14 @@ fn to_api_plan(preview: &PlanPreview, sizes: &[Option<u64>]) -> Plan {
         copy_bytes: copy_bytes(planned_move),
     };
     let bytes_per_move: Vec<Option<u64>> = preview.moves.iter().map(copy_bytes).collect();
-    let (before, after) =
-        (ClusterTotals::new(preview, |node| &node.before), ClusterTotals::new(preview, |node| &node.after));
+    let before = FairShares::new(view, preview, |node| &node.before);
+    let after = FairShares::new(view, preview, |node| &node.after);
     let node = |outlook: &NodeForecast| plan::NodeOutlook {
         node: name(outlook.node),
         supposed: outlook.simulated.is_some(),
         capacity: outlook.after.capacity,
-        before: before.to_api_load(&outlook.before),
-        after: after.to_api_load(&outlook.after),
+        before: before.to_api_load(outlook),
+        after: after.to_api_load(outlook),
     };
     Plan {
         plan: preview.id.to_string(),
@@ -118,47 +120,60 @@ fn to_api_plan(preview: &PlanPreview, sizes: &[Option<u64>]) -> Plan {
         copies: preview.moves.iter().map(|planned_move| planned_move.gains.len()).sum(),
         copy_bytes: bytes_per_move.iter().flatten().sum(),
         unknown_sizes: bytes_per_move.iter().filter(|bytes| bytes.is_none()).count(),
-        busiest_before: before.busiest(preview, |node| &node.before),
-        busiest_after: after.busiest(preview, |node| &node.after),
+        busiest_before: before.busiest(preview),
+        busiest_after: after.busiest(preview),
         moves: preview.moves.iter().map(to_api_move).collect(),
         nodes: preview.nodes.iter().map(node).collect(),
     }
 }
 
-/// Total weight and capacity of all nodes, used to compute each node's load relative to its fair share.
-struct ClusterTotals {
+/// The nodes' fair shares on one side of a plan. A node is compared with those that are in the same pools.
+struct FairShares<'a> {
+    view: &'a View,
+    side: fn(&NodeForecast) -> &NodeBalance,
+    /// By the nodes' membership in each pool.
+    totals: BTreeMap<Vec<bool>, Totals>,
+}
+
+#[derive(Default)]
+struct Totals {
     weight: u64,
     capacity: u64,
 }
 
-impl ClusterTotals {
-    fn new(preview: &PlanPreview, side: impl Fn(&NodeForecast) -> &NodeBalance) -> ClusterTotals {
-        let weight = preview.nodes.iter().map(|node| side(node).owned_weight).sum();
-        // Exclude nodes that own nothing on this side of the plan, because they are leaving or have not
-        // joined yet.
-        let counts = preview.nodes.iter().filter(|node| side(node).owned > 0);
-        ClusterTotals { weight, capacity: counts.map(|node| u64::from(side(node).capacity)).sum() }
+impl<'a> FairShares<'a> {
+    fn new(view: &'a View, preview: &PlanPreview, side: fn(&NodeForecast) -> &NodeBalance) -> FairShares<'a> {
+        let mut totals: BTreeMap<Vec<bool>, Totals> = BTreeMap::new();
+        // A node that owns nothing on this side of the plan is leaving, or has not joined yet.
+        for node in preview.nodes.iter().filter(|node| side(node).owned > 0) {
+            let peers = totals.entry(memberships(view, node.node)).or_default();
+            peers.weight += side(node).owned_weight;
+            peers.capacity += u64::from(side(node).capacity);
+        }
+        FairShares { view, side, totals }
     }
 
     /// Returns the node's weight as a fraction of its capacity-based share, or `None` if it has no share.
-    fn load(&self, node: &NodeBalance) -> Option<f64> {
-        let share = self.weight as f64 * f64::from(node.capacity) / self.capacity.max(1) as f64;
-        (share > 0.0).then(|| node.owned_weight as f64 / share)
+    fn load(&self, node: &NodeForecast) -> Option<f64> {
+        let (peers, balance) = (self.totals.get(&memberships(self.view, node.node))?, (self.side)(node));
+        let share = peers.weight as f64 * f64::from(balance.capacity) / peers.capacity.max(1) as f64;
+        (share > 0.0).then(|| balance.owned_weight as f64 / share)
     }
 
-    fn busiest(&self, preview: &PlanPreview, side: impl Fn(&NodeForecast) -> &NodeBalance) -> Option<f64> {
-        preview.nodes.iter().filter_map(|node| self.load(side(node))).max_by(f64::total_cmp)
+    fn busiest(&self, preview: &PlanPreview) -> Option<f64> {
+        preview.nodes.iter().filter_map(|node| self.load(node)).max_by(f64::total_cmp)
     }
 
-    fn to_api_load(&self, node: &NodeBalance) -> Carried {
-        Carried {
-            owned: node.owned,
-            owned_weight: node.owned_weight,
-            held: node.held,
-            held_weight: node.held_weight,
-            load: self.load(node),
-        }
+    fn to_api_load(&self, node: &NodeForecast) -> Carried {
+        let NodeBalance { owned, owned_weight, held, held_weight, .. } = *(self.side)(node);
+        Carried { owned, owned_weight, held, held_weight, load: self.load(node) }
     }
+}
+
+/// Returns whether each pool admits a node. A simulated node is in all pools.
+fn memberships(view: &View, node: NodeId) -> Vec<bool> {
+    let member = view.members.get(&node);
+    view.pools.iter().map(|(_, pool)| member.is_none_or(|member| pool.admits(&member.labels))).collect()
 }
 
 fn to_api_assumption(hypothetical: PlanAssumption) -> plan::Supposed {

@@ -114,6 +114,11 @@ async fn run_reshard(
             .with_all_shards(&view.pools),
     };
     let drain_timeout = Duration::from_millis(body.wait_ms.unwrap_or(DRAIN_MS_DEFAULT).into());
-    let order = ReshardOrder { layout, is_dry_run: body.dry_run, drain_timeout };
+    let order = ReshardOrder {
+        layout,
+        is_dry_run: body.dry_run,
+        may_drop_records: body.drop_idempotency_records,
+        drain_timeout,
+    };
     Box::pin(reshard::reshard(&server, &request.authorization, &workload, order)).await
 }

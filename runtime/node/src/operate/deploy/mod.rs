@@ -23,7 +23,7 @@ use shardloom_control::level::POOLS;
 use shardloom_control::operations::Note;
 use shardloom_control::{ControlCommand, ControlOutcome};
 use shardloom_host::{
-    AdmittedComponent, World, imports_messages, imports_placement, imports_queries, missing_imports,
+    AdmittedComponent, World, imports_messages, imports_queries, level_12_import, missing_imports,
     outgoing_http,
 };
 use shardloom_protocol::environment::{NAME_BYTES_MAX, is_valid_name};
@@ -213,8 +213,8 @@ async fn check_compatibility(
         return Err(Problem::new(Code::Internal, format!("component {} is missing", spec.component)));
     };
     // An older node would accept the component, and trap when it calls the import.
-    if imports_placement(&imports) && server.cluster.view().format_level < POOLS {
-        let detail = format!("{name} imports `shardloom:shard/placement`: upgrade all nodes first");
+    if let Some(import) = level_12_import(&imports).filter(|_| server.cluster.view().format_level < POOLS) {
+        let detail = format!("{name} imports `{import}`: upgrade all nodes first");
         return Err(Problem::new(Code::Refused, detail));
     }
     match (world == World::HttpHandler, &spec.http) {

@@ -3,16 +3,15 @@
 
 use std::collections::BTreeMap;
 
-use bytes::Bytes;
 use futures::future::join_all;
 use shardloom_objects::history::is_history_row;
 use shardloom_objects::object::object_of;
 use shardloom_objects::quota::metered_bytes;
-use shardloom_objects::reshard::live::{self, Destination, MovedRecord, ShardCopy};
+use shardloom_objects::reshard::live::{self, Destination, MovedRecord, Row, ShardCopy};
 use shardloom_objects::reshard::possible_shards;
 use shardloom_protocol::layout::Layout;
 use shardloom_protocol::peer::TransferError;
-use shardloom_protocol::reshard::{CopySummary, ReshardStep};
+use shardloom_protocol::reshard::{CopySummary, ReshardStep, ShardSize};
 use shardloom_protocol::shard_file::{StateRow, encode_rows};
 use shardloom_sharding::ids::ShardId;
 use tokio::time::{Instant, sleep};
@@ -29,6 +28,9 @@ const BUFFER_BYTES_MAX: usize = 2 << 20;
 /// Maximum bytes of one old shard's idempotency records that are copied to several shards, because their
 /// key is unknown: about a million copies.
 const RECORD_COPIES_BYTES_MAX: u64 = 128 << 20;
+/// The part of that limit within which the copies include their replies. The rest is for the evidence of
+/// execution alone.
+const REPLY_COPIES_BYTES_MAX: u64 = RECORD_COPIES_BYTES_MAX / 2;
 
 /// Reads the rows as a copy under `layout` would, and writes nothing.
 pub(super) async fn measure(
@@ -141,16 +143,15 @@ impl<'a> Copier<'a> {
         let old =
             self.view.workloads.get(self.owners.workload).ok_or(TransferError::NotServed)?.spec.layout();
         let shards = possible_shards((old, pools), (self.layout.as_ref(), pools), own_shard);
-        *copies_bytes += (shards.len() * (record.row.0.len() + record.row.1.len())) as u64;
-        if *copies_bytes > RECORD_COPIES_BYTES_MAX {
+        let total_with = |row: &Row| *copies_bytes + (shards.len() * (row.0.len() + row.1.len())) as u64;
+        let keeps_reply = pools.are_in_one_pool(&shards) && total_with(&record.row) <= REPLY_COPIES_BYTES_MAX;
+        let row = if keeps_reply { record.row } else { record.without_reply().map_err(refused)? };
+        let total = total_with(&row);
+        if total > RECORD_COPIES_BYTES_MAX {
             self.summary.dropped_records += 1;
             return Ok(());
         }
-        let row = if pools.are_in_one_pool(&shards) {
-            record.row
-        } else {
-            record.without_reply().map_err(refused)?
-        };
+        *copies_bytes = total;
         for shard in shards {
             self.add(shard, row.clone(), |target| &target.records_namespace).await?;
         }
@@ -160,15 +161,16 @@ impl<'a> Copier<'a> {
     async fn add(
         &mut self,
         shard: ShardId,
-        (row, value): (Bytes, Bytes),
+        row: Row,
         namespace: fn(&CopyTarget) -> &String,
     ) -> Result<(), TransferError> {
+        let (row, value) = row;
         let bytes = row.len() + value.len();
         let metered = if is_history_row(&row) { 0 } else { metered_bytes(&row, &value) };
         self.summary.bytes += bytes as u64;
         self.summary.moved_bytes += if shard == self.shard { 0 } else { bytes as u64 };
         self.summary.fullest_old_bytes += metered;
-        *self.summary.new_bytes.entry(shard).or_default() += metered;
+        self.summary.new_sizes.entry(shard).or_default().add(ShardSize { metered, total: bytes as u64 });
         let Some(target) = self.target else { return Ok(()) };
         let row = StateRow::new(namespace(target), &row, value);
         self.buffered_bytes += row.key.len() + row.value.len() + size_of::<u64>();
@@ -178,10 +180,10 @@ impl<'a> Copier<'a> {
 
     /// Sends the buffered rows, and waits until their shards have committed them.
     async fn flush(&mut self) -> Result<(), TransferError> {
-        let encode =
-            |(shard, rows): (ShardId, Vec<StateRow>)| Ok((shard, encode_rows(&rows).map_err(refused)?));
-        let buffers = std::mem::take(&mut self.buffers).into_iter();
-        let mut unsent = buffers.map(encode).collect::<Result<BTreeMap<ShardId, Bytes>, TransferError>>()?;
+        let mut unsent = BTreeMap::new();
+        for (shard, rows) in std::mem::take(&mut self.buffers) {
+            unsent.insert(shard, encode_rows(&rows).map_err(refused)?);
+        }
         self.buffered_bytes = 0;
         let deadline = Instant::now() + STALL_TIMEOUT;
         loop {

@@ -3,11 +3,12 @@
 //!
 //! | step | each shard's owner | file |
 //! |---|---|---|
-//! | measure | finds keys without a shard, and exceeded quotas, before anything pauses | `copy` |
+//! | measure | finds keys without a shard, and what does not fit, before anything pauses | `copy`, `capacity` |
 //! | drain | confirms that no call is running, and no message is in flight | `drain` |
 //! | copy | sends its rows directly to their new owners | `copy`, `store` |
 //! | merge | adds the rows that a new shard's objects share | `store` |
 
+mod capacity;
 mod copy;
 mod drain;
 mod owners;
@@ -36,7 +37,6 @@ use super::deploy;
 use super::state::deletion;
 use crate::access::{AuthorizedAction, ClusterAction, Identity, check_access};
 use crate::cluster::peers::skip_failures;
-use crate::guests;
 use crate::objects::{flush, messages};
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
@@ -63,11 +63,14 @@ const CONCURRENT_COPIES: usize = 4;
 const CONCURRENT_WRITES: usize = 128;
 /// The time that an owner waits to apply the entry that began a phase.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// A request to reshard a workload.
 #[derive(Debug)]
 pub struct ReshardOrder {
     pub layout: Layout,
     pub is_dry_run: bool,
+    /// Whether idempotency records that do not fit are dropped. Otherwise they abort the reshard.
+    pub may_drop_records: bool,
     /// The time for which running calls and messages may delay the copy.
     pub drain_timeout: Duration,
 }
@@ -97,7 +100,13 @@ pub async fn reshard(
         return Ok(report);
     }
     deploy::validate_everywhere(server, name, &spec).await?;
-    let coordinator = Coordinator { server, authorization, workload, spec: &spec };
+    let coordinator = Coordinator {
+        server,
+        authorization,
+        workload,
+        spec: &spec,
+        may_drop_records: order.may_drop_records,
+    };
     let expected = coordinator.measure().await.map_err(unchanged)?;
     let report = ReshardReport { objects: expected.objects, bytes: expected.bytes, ..report };
     if order.is_dry_run {
@@ -156,6 +165,7 @@ struct Coordinator<'a> {
     workload: &'a Workload,
     /// The current version under the new layout.
     spec: &'a WorkloadSpec,
+    may_drop_records: bool,
 }
 
 impl Coordinator<'_> {
@@ -198,29 +208,13 @@ impl Coordinator<'_> {
         let shards = self.workload.spec.pools.shards(&view.pools);
         let summary = self.owners(view.applied).run(&step, shards, STALL_TIMEOUT).await?;
         self.check_capacity(&summary)?;
+        capacity::check_disks(self.server, &summary).await?;
         Ok(summary)
     }
 
-    /// A workload that was already over its limit may stay so.
     fn check_capacity(&self, summary: &CopySummary) -> Result<(), Problem> {
-        let (view, name) = (self.server.cluster.view(), &self.workload.name);
-        let limit = guests::limits(&self.spec.limits).state_bytes;
-        for (shard, bytes) in &summary.new_bytes {
-            let detail = if *bytes > limit.max(summary.fullest_old_bytes) {
-                format!(
-                    "{name} would store {bytes} bytes on shard {shard}, over its limit of {limit}: use more shards, \
-                     or deploy it with a higher --limit state_bytes"
-                )
-            } else if let Some(full) =
-                view.map.replicas(*shard).find(|replica| view.full.contains(&replica.node))
-            {
-                format!("the disk of node {} is full, and it would store a part of the copy", full.node)
-            } else {
-                continue;
-            };
-            return Err(Problem::new(Code::Refused, detail));
-        }
-        Ok(())
+        capacity::check_quota(&self.workload.name, self.spec, summary)?;
+        if self.may_drop_records { Ok(()) } else { capacity::check_records(summary) }
     }
 
     async fn copy_and_switch(&self, id: u64, drain_timeout: Duration) -> Result<CopySummary, Problem> {
@@ -236,6 +230,7 @@ impl Coordinator<'_> {
         self.check_capacity(&summary)?;
         let new_shards = self.spec.pools.shards(&self.server.cluster.view().pools);
         summary.merge(owners.run(&ReshardStep::Merge(summary.counters), new_shards, STALL_TIMEOUT).await?);
+        self.check_capacity(&summary)?;
         let switch = self.write_with_retries(ControlStep::Switch(id)).await?;
         self.server.cluster.await_applied(switch).await;
         Ok(summary)

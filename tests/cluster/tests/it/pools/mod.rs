@@ -1,6 +1,7 @@
 //! Pools keep their shards on their nodes, and grow without disturbing others.
 
 mod reshard;
+mod reshard_failures;
 mod traffic;
 
 use std::collections::BTreeSet;
@@ -160,6 +161,42 @@ fn pool_without_nodes_is_not_served_elsewhere() {
 }
 
 #[test]
+fn spinning_workload_runs_only_in_its_pool() {
+    with_regions(2, |cluster| {
+        cluster.deploy("faulty", "spin", &["--pool", "eu", "--limit", "deadline_ms=200"])?;
+        for key in 0..8 {
+            let reply = cluster.call(1, "spin", &key.to_string(), "loop", b"")?;
+            ensure!(reply.code() == "guest-timeout", "{}", reply.text());
+        }
+        let has_run = |node| -> Result<bool> {
+            let metrics = cluster.admin(node, "GET", "/metrics").send()?.ensure_ok()?.text();
+            Ok(metrics.contains("shardloom_method_calls_total{workload=\"spin\""))
+        };
+        cluster.wait("the calls to be counted", WAIT_TIMEOUT, |_| {
+            has_run(0)?.then_some(()).context("none is")
+        })?;
+        ensure!(!has_run(1)?, "the node of the other pool has run the guest");
+        Ok(())
+    });
+}
+
+#[test]
+fn faulty_pool_function_fails_its_deploy_or_only_its_key() {
+    with_cluster(options(1, 4), |cluster| {
+        let deploy = format!("deploy {} --name shop --state-scope object --pool-function", guest("posted")?);
+        check_fails(cluster, &format!("{deploy} {}", guest("drifting-pool-function")?), "deterministic")?;
+        run(cluster, &format!("{deploy} {}", guest("faulty-pool-function")?))?;
+        for key in ["trap", "loop"] {
+            let reply = cluster.call(0, "shop", key, "add", b"1")?;
+            ensure!(reply.code() == "shard-function-failed", "{}", reply.text());
+        }
+        call(cluster, "shop", "other", "add", "1")?;
+        ensure!(run(cluster, "objects shop")?.trim() == "other");
+        Ok(())
+    });
+}
+
+#[test]
 fn growth_fails_no_call_and_survives_restart() {
     with_cluster(options(3, 100), |cluster| {
         run(cluster, "pool create small --shards 3")?;
@@ -252,6 +289,12 @@ fn released_cluster_gets_pools_after_its_upgrade() {
                             .json(&serde_json::json!({ "shard_count": 4 }));
                         let rejection = create.send()?.text();
                         ensure!(rejection.contains("format"), "{rejection}");
+                        let component = guest("linked")?;
+                        let deploy = cluster
+                            .cli(&["deploy", &component])
+                            .err()
+                            .context("a new import was accepted")?;
+                        ensure!(format!("{deploy:#}").contains("upgrade all nodes first"), "{deploy:#}");
                     }
                     cluster.terminate(node)?;
                     cluster.node_mut(node).binary = None;
