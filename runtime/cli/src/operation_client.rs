@@ -108,6 +108,7 @@ fn consequence(operation: &AdminOperation) -> String {
     let directory = operation.directory.as_deref().unwrap_or("its backup");
     match (operation.summary.kind, operation.abort_deletes_state()) {
         (OperationType::Backup, _) => "No files were removed.".to_owned(),
+        (OperationType::Reshard, _) => format!("{names} continues with its old layout."),
         (OperationType::ToObjects, false) => {
             format!("{names} is serving with its previous version and state.")
         }

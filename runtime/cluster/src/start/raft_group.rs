@@ -182,7 +182,8 @@ pub(super) async fn wait_for_state(
         if !logged {
             tracing::info!(%node,
                 "waiting for the Raft log; if the cluster uses --join-policy manual, run `shardloom node add \
-                 {node}`"
+                 {node}`. If the round trip to the leader is longer than timings.heartbeat_ms, raise that on all \
+                 nodes"
             );
             logged = true;
         }
