@@ -17,8 +17,7 @@ use super::record::SharedReport;
 use super::subject::ModelledGuest;
 use crate::clients::run_clients_during;
 use crate::cluster::Cluster;
-use crate::history::{AppendList, Counter, History, Operation, Register};
-use crate::history::{append_list, counter, register};
+use crate::history::{AppendList, Counter, History, Operation, Register, append_list, counter, register};
 use crate::http::{HttpClient, Reply};
 use crate::random::Random;
 use crate::simulation::{self, Simulation};
@@ -295,6 +294,8 @@ impl<'a> SharedClient<'a> {
                 AttemptOutcome::Unknown(error_text) => {
                     outcome = match (outcome, replied_at) {
                         (CallOutcome::Unknown, _) | (_, None) => CallOutcome::Unknown,
+                        // A gateway's handler continues after its client's timeout, and can still call.
+                        _ if uses_gateway => CallOutcome::Unknown,
                         (_, Some(ended_at)) => CallOutcome::UnknownAt(self.nanoseconds(ended_at)),
                     };
                     self.handle_failure(error_text);
