@@ -115,7 +115,7 @@ async fn no_write_resumes_while_an_old_owner_lags() {
     create_pool(&cluster).await;
     live::deploy(&client, "w", json!({})).await;
     deploy_posted(&client, "bystander", &[]).await;
-    live::call(&client, &key, "move", "").await;
+    live::call(&client, &key, "add", "").await;
     let resume = cluster.state(NEW_SHARD).delay_next_write();
     tokio::join!(reshard(&cluster, "w"), async {
         until("the copy is about to write", || cluster.state(NEW_SHARD).is_delaying()).await;
@@ -126,11 +126,11 @@ async fn no_write_resumes_while_an_old_owner_lags() {
         until("the layout has switched", || phase(&cluster, 0) == Some(ReshardPhase::Switched)).await;
         assert!(matches!(phase(&cluster, 1), Some(ReshardPhase::Copying(_))));
         // The old owner's state is still current, because nothing can change the new one.
-        client.call_with("w", &key, "move", &SHORT_TIMEOUT, b"").await.problem(503, "resharding", "no");
+        client.call_with("w", &key, "add", &SHORT_TIMEOUT, b"").await.problem(503, "resharding", "no");
         assert_eq!(phase(&cluster, 0), Some(ReshardPhase::Switched));
         cluster.set_lagging(&[]);
     });
-    live::call(&client, &key, "move", "").await;
+    live::call(&client, &key, "add", "").await;
     assert_eq!(query(&cluster.client(1), &key, "get").await.text(), "2");
 }
 

@@ -16,6 +16,9 @@ use crate::plan::Plan;
 const REGIONS: [&str; 2] = ["eu", "us"];
 const NODES: usize = 6;
 const ROUND_TRIP: Duration = Duration::from_millis(150);
+/// The settings that the placement guide gives for this round trip.
+const TIMINGS: &str =
+    "timings.heartbeat_ms=300,timings.election_min_ms=900,timings.election_max_ms=1500,timings.lease_ms=2000";
 /// The time within which the side with the voters elects a leader, and the other side loses its leases.
 const CUT_DELAY: Duration = Duration::from_secs(10);
 const WRITE_INTERVAL: Duration = Duration::from_millis(250);
@@ -50,7 +53,9 @@ pub(super) fn run(plan: &Plan) -> Result<()> {
 }
 
 fn start() -> Result<Cluster> {
-    let options = ClusterOptions { shards: 2, bootstrap_flags: label_flags(0), ..ClusterOptions::new(1)? };
+    let flags = vec![format!("--set={TIMINGS}")];
+    let options =
+        ClusterOptions { shards: 2, flags, bootstrap_flags: label_flags(0), ..ClusterOptions::new(1)? };
     let mut cluster = Cluster::start_with(options)?;
     for node in 1..NODES {
         let flags = [cluster.join_flags(&cluster.create_token()?)?, label_flags(node)].concat();

@@ -6,12 +6,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
-use shardloom_api::operations::OperationType;
+use shardloom_api::operations::{OperationList, OperationType};
 use shardloom_api::status::Status;
-use shardloom_harness::Cluster;
 use shardloom_harness::clients::run_clients_during;
 use shardloom_harness::command_line::CommandLine;
 use shardloom_harness::random::Random;
+use shardloom_harness::{Cluster, HttpClient};
 use shardloom_preload::{log, world};
 
 use crate::faults::sleep_up_to;
@@ -25,6 +25,8 @@ const SEEDS_PERCENT: usize = 67;
 const PAUSES_MAX: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(3)];
 /// The time for which a node is cut off during a reshard. Its shards fail over within it.
 const ISOLATION: Duration = Duration::from_secs(3);
+/// The interval at which the operator looks for the start of a copy, which can take one disk sync.
+const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
 static COMPLETED: AtomicU64 = AtomicU64::new(0);
 static ABORTED: AtomicU64 = AtomicU64::new(0);
@@ -93,7 +95,13 @@ fn reshard(
     let started = Instant::now();
     let is_disturbed = !usual_duration.is_zero() && random.percent(50);
     if is_disturbed {
-        sleep_up_to(random, *usual_duration);
+        if random.percent(50) {
+            sleep_up_to(random, *usual_duration);
+        } else {
+            while started.elapsed() < *usual_duration && !is_copying(cli) {
+                thread::sleep(POLL_INTERVAL);
+            }
+        }
         if random.percent(50) { drop(abort(cli)) } else { isolate(random.below(cli.servers.len())) }
     }
     let output = child.wait_with_output()?;
@@ -106,6 +114,13 @@ fn reshard(
         }
     }
     Ok(())
+}
+
+fn is_copying(cli: &CommandLine) -> bool {
+    let http = HttpClient::new();
+    let request = http.request("GET", format!("{}/v1/admin/operations", cli.servers[0])).token(&cli.token);
+    let list = request.timeout(ISOLATION).send().and_then(|reply| reply.json::<OperationList>());
+    list.is_ok_and(|list| list.operations.iter().any(|operation| operation.is_staged))
 }
 
 /// Delays all packets from and to a node.

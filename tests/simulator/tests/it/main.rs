@@ -104,8 +104,10 @@ mod mutations {
     }
 
     #[test]
-    fn write_during_reshard_is_found() {
+    fn reshard_bugs_are_found() {
         assert_finds("reshard-pause", "--scenario=calls --fault=jitter");
+        assert_finds("reshard-drain", "--scenario=messages --fault=jitter --seconds=15");
+        assert_finds("reshard-retry", "--scenario=calls --fault=clock-step --seconds=15");
     }
 
     #[test]

@@ -286,7 +286,10 @@ impl TestCluster {
             served.is_some_and(|served| handle.states().open(shard, served).is_some())
         };
         until("the new owner serves the shard", is_served).await;
-        self.barriers[shard.index()].fetch_add(1, Ordering::SeqCst);
+        // Writes are counted only on the initial shards.
+        if let Some(barriers) = self.barriers.get(shard.index()) {
+            barriers.fetch_add(1, Ordering::SeqCst);
+        }
     }
 
     /// Sets the replica count to 1, and makes `node` the shard's only replica.

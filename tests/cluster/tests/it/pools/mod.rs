@@ -291,7 +291,7 @@ fn released_cluster_gets_pools_after_its_upgrade() {
                         ensure!(rejection.contains("format"), "{rejection}");
                         let component = guest("linked")?;
                         let deploy = cluster
-                            .cli(&["deploy", &component])
+                            .cli(&["deploy", &component, "--callers=open"])
                             .err()
                             .context("a new import was accepted")?;
                         ensure!(format!("{deploy:#}").contains("upgrade all nodes first"), "{deploy:#}");
