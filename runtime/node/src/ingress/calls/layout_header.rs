@@ -17,7 +17,9 @@ pub(super) fn value(layout: LayoutRef<'_>, pools: &Pools) -> Option<String> {
     if layout.components().next().is_some() || !layout.pools.prefixes.is_empty() {
         return Some(PER_KEY.to_owned());
     }
-    if layout.pools.is_default() {
+    // Without other pools, a jurisdiction cannot select another shard either.
+    let has_only_initial_shards = pools.iter().len() == 1 && layout.pools.shard_counts.is_empty();
+    if has_only_initial_shards || layout.pools.is_default() {
         return None;
     }
     let name = layout.pools.fallback();
@@ -74,6 +76,7 @@ mod tests {
         assert_eq!(built_in(&in_eu().with_all_shards(&pools), &pools).unwrap(), "4-5,9-11");
         let durable_objects = PoolLayout { jurisdictions: true, ..PoolLayout::default() };
         assert_eq!(built_in(&durable_objects, &pools).unwrap(), "0-3");
+        assert_eq!(built_in(&durable_objects, &Pools::new(4)), None);
     }
 
     #[test]
