@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use shardloom_control::TokenRole::Admin;
+use shardloom_protocol::layout::PoolLayout;
 use shardloom_protocol::saved::SavedWorkloadState;
+use shardloom_protocol::workload::StateScope;
 
 use crate::endpoint::EndpointScope::Cluster;
 use crate::endpoint::{Content, Endpoint, Verb};
@@ -18,6 +20,10 @@ pub const NAMES: Endpoint<(), (), BTreeMap<String, Kept>> = Endpoint::new(
     Cluster,
     "List deployed and undeployed workloads with their retained versions",
 );
+
+/// Lists the pools of the deployed and undeployed workloads that can have state. A restore keeps them.
+pub const POOLS: Endpoint<(), (), BTreeMap<String, WorkloadPools>> =
+    Endpoint::new(Verb::Get, "/v1/admin/backup/pools", Admin, Cluster, "List the pools of each workload");
 /// Lists the workloads whose state was deleted, each with the Raft log index of its latest deletion.
 pub const DELETIONS: Endpoint<(), (), BTreeMap<String, u64>> = Endpoint::new(
     Verb::Get,
@@ -74,3 +80,26 @@ pub struct Retained {}
 #[serde(transparent)]
 #[schemars(inline)]
 pub struct Kept(#[schemars(with = "serde_json::Value")] pub SavedWorkloadState);
+
+/// The pools of a workload's state.
+#[derive(Clone, Debug, Serialize, Deserialize, JsonSchema)]
+pub struct WorkloadPools {
+    #[schemars(with = "String")]
+    pub state_scope: StateScope,
+    pub pools: PoolLayout,
+}
+
+impl WorkloadPools {
+    /// Returns `None` for a gateway, and if only the workload's rows are known.
+    pub fn from_saved(saved: &SavedWorkloadState) -> Option<WorkloadPools> {
+        let state_scope = match saved {
+            SavedWorkloadState::Rows => return None,
+            SavedWorkloadState::Deployed(workload) => {
+                let spec = &workload.version(workload.current)?.spec;
+                (!spec.is_gateway()).then_some(spec.state_scope)?
+            }
+            undeployed => undeployed.remaining_scope(),
+        };
+        Some(WorkloadPools { state_scope, pools: saved.layout().pools.clone() })
+    }
+}

@@ -107,10 +107,21 @@ pub struct ReshardReport {
     pub bytes: u64,
     /// The objects whose shard changes.
     pub moved_objects: u64,
+    /// The part of those whose pool changes.
+    pub pool_moves: Vec<PoolMove>,
     /// The size of the rows whose shard changes.
     pub moved_bytes: u64,
     /// The time for which writes waited, in milliseconds. For a dry run, it is an estimate.
     pub pause_ms: u64,
     /// The number of records that `drop_idempotency_records` has dropped.
     pub dropped_records: u64,
+}
+
+/// The objects that a reshard moves from one pool to another.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(default)]
+pub struct PoolMove {
+    pub from: String,
+    pub to: String,
+    pub objects: u64,
 }

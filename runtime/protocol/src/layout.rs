@@ -28,7 +28,7 @@ pub struct PoolLayout {
     pub pool: Option<String>,
     /// Pools by key prefix. The longest matching prefix applies.
     pub prefixes: BTreeMap<String, String>,
-    /// The SHA-256 digest of a component that chooses each key's pool.
+    /// The SHA-256 digest of a component that chooses the pool of each key that no prefix matches.
     #[schemars(with = "Option<String>")]
     pub function: Option<Digest>,
     /// Whether a Durable Object's jurisdiction is its pool. The node sets this.
@@ -141,11 +141,11 @@ impl PoolLayout {
         {
             return Ok(Cow::Owned(pool));
         }
-        let chosen = match &self.function {
-            Some(function) => Some(run_function(function)?).filter(|pool| !pool.is_empty()).map(Cow::Owned),
-            None => self.longest_prefix(key).map(Cow::Borrowed),
-        };
-        Ok(chosen.unwrap_or(Cow::Borrowed(self.fallback())))
+        if let Some(pool) = self.longest_prefix(key) {
+            return Ok(Cow::Borrowed(pool));
+        }
+        let chosen = self.function.as_ref().map(run_function).transpose()?.filter(|pool| !pool.is_empty());
+        Ok(chosen.map_or(Cow::Borrowed(self.fallback()), Cow::Owned))
     }
 
     fn longest_prefix(&self, mut key: &str) -> Option<&str> {

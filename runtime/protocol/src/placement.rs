@@ -134,9 +134,6 @@ impl KeyPlacement<'_> {
             }
             _ => {}
         }
-        if layout.function.is_some() && !layout.prefixes.is_empty() {
-            return Err(format!("{name} has both prefixes and a pool function: use one of them"));
-        }
         let bytes: usize = layout.prefixes.iter().map(|(prefix, pool)| prefix.len() + pool.len()).sum();
         if bytes > PREFIXES_BYTES_MAX {
             return Err(format!(

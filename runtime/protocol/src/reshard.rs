@@ -1,6 +1,6 @@
 //! The peer requests with which a reshard's coordinator directs the owners of shards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -31,6 +31,8 @@ pub enum ReshardStep {
     /// Stores these rows, which have one entry for each shard, in the format of
     /// [`shard_file`](crate::shard_file).
     Store(Vec<Bytes>),
+    /// Copies the gathered idempotency records to every shard that their keys could move to.
+    Spread { is_dry_run: bool },
     /// Adds the rows that a new shard's objects share.
     Merge(SharedCounters),
 }
@@ -57,9 +59,15 @@ pub struct CopySummary {
     /// The part of `objects` whose shard changes.
     pub moved_objects: u64,
     pub moved_bytes: u64,
+    /// The number of objects whose pool changes, by their old and their new pool.
+    pub pool_moves: BTreeMap<[String; 2], u64>,
     /// The size on the fullest old shard, as counted for `state_bytes`.
     pub fullest_old_bytes: u64,
     pub new_sizes: BTreeMap<ShardId, ShardSize>,
+    /// The shards on which idempotency records wait for [`ReshardStep::Spread`].
+    pub gathering_shards: BTreeSet<ShardId>,
+    /// The number of distinct records among those.
+    pub spread_records: u64,
     /// The number of idempotency records that did not fit.
     pub dropped_records: u64,
     pub counters: SharedCounters,
@@ -91,6 +99,11 @@ impl CopySummary {
         for (shard, size) in other.new_sizes {
             self.new_sizes.entry(shard).or_default().add(size);
         }
+        for (pools, objects) in other.pool_moves {
+            *self.pool_moves.entry(pools).or_default() += objects;
+        }
+        self.gathering_shards.extend(other.gathering_shards);
+        self.spread_records += other.spread_records;
         self.dropped_records += other.dropped_records;
         let (own, other) = (self.counters, other.counters);
         self.counters = SharedCounters {

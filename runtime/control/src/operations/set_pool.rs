@@ -66,7 +66,8 @@ impl SetPool {
         }
         check_label_limits(&pool.labels).map_err(|error| error.to_string())?;
         let mut active = state.members.values().filter(|member| member.standing == MembershipState::Active);
-        if self.labels.is_some() && !active.any(|member| member.capacity > 0 && pool.admits(&member.labels)) {
+        let needs_node = self.labels.is_some() || (added > 0 && !pool.labels.is_empty());
+        if needs_node && !active.any(|member| member.capacity > 0 && pool.admits(&member.labels)) {
             return Err(format!(
                 "no active node has the labels {}: start nodes with `--label KEY=VALUE` first (`shardloom nodes` \
                  lists labels)",

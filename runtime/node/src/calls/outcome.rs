@@ -8,8 +8,7 @@ use shardloom_cluster::shards::state::limits::REPLY_STORED_BYTES_MAX;
 use shardloom_host::{BODY_BUFFER_BYTES_MAX, CallError, Failure, InstantiateError, LimitHit, Reply};
 use shardloom_objects::replies::IdempotencyStatus;
 use shardloom_protocol::call::{CallReply, Executed, GuestFailure, GuestReply, ReplySource};
-use shardloom_protocol::envelope;
-use shardloom_protocol::trailers;
+use shardloom_protocol::{envelope, trailers};
 use shardloom_sharding::ids::{Epoch, NodeId, ShardId};
 
 use crate::problem::{Code, Problem};
@@ -198,7 +197,7 @@ pub fn replay(status: IdempotencyStatus, epoch: Epoch) -> Option<CallOutcome> {
         IdempotencyStatus::Replied(_, None) => {
             // The clients stop retrying when they find the text before the colon.
             let message = "this call was already executed, but its reply is no longer stored: it was too large, \
-                 newer replies replaced it, or the object was erased";
+                 newer replies replaced it, the object was erased, or a reshard could not tell where it belongs";
             Some(CallOutcome::Failed(Problem::new(Code::OwnerLost, message).with_epoch(epoch)))
         }
         IdempotencyStatus::DifferentCaller => {

@@ -182,6 +182,7 @@ fn add_backup_routes(table: RouteTable) -> RouteTable {
     table
         .json(&api::backup::NAMES, backup::names)
         .json(&api::backup::DELETIONS, backup::deletions)
+        .json(&api::backup::POOLS, backup::pools)
         .json(&api::backup::RETAIN, backup::retain)
         .json(&api::backup::RELEASE, backup::release)
         .serve(&api::backup::SHARD, backup::read)

@@ -6,7 +6,7 @@ use shardloom_cluster::mutation::Mutation;
 use shardloom_control::admin_operations::{Reshard, ReshardPhase};
 use shardloom_control::{ControlState, MembershipState};
 use shardloom_protocol::operation::Operation;
-use shardloom_sharding::ids::ShardId;
+use shardloom_sharding::ids::{NodeId, ShardId};
 use shardloom_sharding::pools::{DEFAULT_POOL, Pool};
 
 use super::View;
@@ -57,6 +57,14 @@ impl View {
         self.pools.of_shard(shard).map_or(DEFAULT_POOL, |(name, _)| name)
     }
 
+    /// Returns a node that stores a shard although it has lost the labels of the shard's pool.
+    pub fn replica_outside_pool(&self, shard: ShardId) -> Option<NodeId> {
+        let (_, pool) = self.pools.of_shard(shard)?;
+        let is_outside =
+            |node: &NodeId| self.members.get(node).is_some_and(|member| !pool.admits(&member.labels));
+        self.map.replicas(shard).map(|replica| replica.node).find(is_outside)
+    }
+
     /// Returns the configured number of replicas of a shard.
     pub fn replicas_of(&self, shard: ShardId) -> u32 {
         self.pools.of_shard(shard).and_then(|(_, pool)| pool.replicas).map_or(self.replicas, u32::from)
@@ -90,7 +98,7 @@ pub(super) fn warnings(state: &ControlState) -> Vec<String> {
         let is_outside = |node| state.members.get(&node).is_some_and(|member| !pool.admits(&member.labels));
         let map = state.shards.committed();
         let has_outside = |shard: &ShardId| map.replicas(*shard).any(|replica| is_outside(replica.node));
-        if reachable == 0
+        if reachable < replicas
             && let count @ 1.. = pool.shards().filter(has_outside).count()
         {
             warnings

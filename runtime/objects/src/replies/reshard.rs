@@ -31,7 +31,7 @@ pub(crate) struct RecordAge {
 
 /// Precedes the record in a staged row. Of several records with one name, the smallest header wins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-struct StagedHeader {
+pub struct StagedHeader {
     /// Whether the key is unknown. Such a record may be a stale copy from an earlier resharding.
     is_copy: bool,
     age: RecordAge,
@@ -105,6 +105,11 @@ impl RecordIndex {
         let header = write(&StagedHeader { is_copy: key.is_none(), age })?;
         Ok(StagedRecord { key, age, value: [header, encode(&record, owner)?].concat().into() })
     }
+}
+
+/// Returns the header of a staged record.
+pub(crate) fn staged_header(staged: &[u8]) -> Result<StagedHeader, StateError> {
+    Ok(postcard::take_from_bytes(staged).map_err(decode_error)?.0)
 }
 
 /// Strips the reply from a staged record. Its row may have a suffix.

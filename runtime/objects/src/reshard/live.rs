@@ -2,7 +2,8 @@
 //!
 //! Unlike in a backup, no message is in flight, and history moves too. The caller reads [`index_ranges`] into
 //! [`ShardCopy::index`], then [`keyed_range`] into [`ShardCopy::route`], and then [`record_range`] into
-//! [`ShardCopy::stage_record`]. Each new shard finally gets its [`shared_rows`] and a [`RecordMerge`].
+//! [`ShardCopy::stage_record`]. A record whose key is unknown is gathered and spread.
+//! Each new shard finally gets its [`shared_rows`] and a [`RecordMerge`].
 
 use std::ops::Range;
 
@@ -20,9 +21,14 @@ use crate::key_layout::OUTBOX;
 use crate::messages::{Channel, NEXT, SentMessage, decode};
 use crate::outbox::has_receiving_shard;
 use crate::replies::KINDS;
-use crate::replies::reshard::{RecordRenumbering, RecordSelection, without_reply};
+use crate::replies::reshard::{
+    RecordRenumbering, RecordSelection, StagedHeader, staged_header, without_reply,
+};
 use crate::rows::{AuxiliaryKind, HISTORY_HEADS, RowKind};
 use crate::state::StateError;
+
+/// The first byte of a gathered record. No other kind of row is in its namespace, apart from staged records.
+const GATHERED: u8 = RowKind::Reply as u8 + 1;
 
 /// A key and its value.
 pub type Row = (Bytes, Bytes);
@@ -69,9 +75,47 @@ pub struct MovedRecord {
 }
 
 impl MovedRecord {
-    /// Returns the row for a pool that the key may not belong to. It still prevents a second execution.
-    pub fn without_reply(&self) -> Result<Row, StateError> {
-        Ok((self.row.0.clone(), without_reply(&self.row.0, &self.row.1)?))
+    /// Strips the reply. The record still prevents a second execution.
+    pub fn strip_reply(&mut self) -> Result<(), StateError> {
+        self.row.1 = without_reply(&self.row.0, &self.row.1)?;
+        Ok(())
+    }
+
+    /// Returns the shard on which all copies of the record meet, and the row that waits there.
+    pub fn gather(self, candidates: &[ShardId]) -> Option<(ShardId, Row)> {
+        let (key, value) = self.row;
+        let hash = u32::from_be_bytes(*key[1..].first_chunk()?) as usize;
+        let shard = candidates[hash.checked_rem(candidates.len())?];
+        Some((shard, ([&[GATHERED], &key[1..]].concat().into(), value)))
+    }
+}
+
+/// Returns the records that wait to be spread. Those of one call are adjacent.
+pub fn gathered_range() -> Range<Bytes> {
+    kinds(GATHERED..GATHERED + 1)
+}
+
+/// One old shard's copy of a record whose key is unknown.
+#[derive(Debug)]
+pub struct GatheredRecord {
+    /// The part of the row's key that all copies share.
+    pub name: Bytes,
+    pub old_shard: ShardId,
+    /// The copy with the lowest rank is the one to keep.
+    pub rank: StagedHeader,
+    /// The row for each shard that the key could move to.
+    pub row: Row,
+}
+
+impl GatheredRecord {
+    pub fn parse(key: &Bytes, value: Bytes) -> Result<GatheredRecord, StateError> {
+        let shard = key.last_chunk().ok_or_else(|| StateError::new("a gathered record has no shard"))?;
+        Ok(GatheredRecord {
+            name: without_shard(key),
+            old_shard: ShardId(u32::from_be_bytes(*shard)),
+            rank: staged_header(&value)?,
+            row: ([&[RowKind::Reply as u8], &key[1..]].concat().into(), value),
+        })
     }
 }
 

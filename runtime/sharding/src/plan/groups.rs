@@ -29,6 +29,26 @@ impl Constraints {
         change.additions(map).all(|node| !self.outside.contains(&node))
     }
 
+    /// Puts back the replicas that a change would take from nodes outside the pool without replacing them, so
+    /// that a mistyped label costs no redundancy. Returns whether the change still has an effect.
+    fn keep_unreplaced(&self, whole: &GroupInputs<'_>, wanted: u8, change: &mut Change) -> bool {
+        let is_leaving =
+            |member: &Member| matches!(member.status, MemberStatus::Draining | MemberStatus::Lost);
+        let count = change.replicas.len();
+        for old in whole.map.replicas(change.shard) {
+            if change.replicas.len() < usize::from(wanted)
+                && self.outside.contains(&old.node)
+                && !change.replicas.contains(&old)
+                && whole.members.iter().any(|member| member.replica == old && !is_leaving(member))
+            {
+                change.replicas.push(old);
+            }
+        }
+        change.replicas.len() == count
+            || change.replicas.len() != whole.map.replicas(change.shard).count()
+            || change.additions(whole.map).next().is_some()
+    }
+
     /// Returns the members as the planner sees them in this group.
     pub(crate) fn apply(&self, members: &[Member]) -> Vec<Member> {
         let adjust = |member: &Member| match member.status {
@@ -123,7 +143,10 @@ impl Groups {
                 false => plan_part(&inputs, &shards, &plan),
             };
             if !constraints.outside.is_empty() {
-                changes.retain(|planned| constraints.permit(whole.map, &planned.change));
+                changes.retain_mut(|planned| {
+                    constraints.keep_unreplaced(whole, replicas, &mut planned.change)
+                        && constraints.permit(whole.map, &planned.change)
+                });
                 for planned in &mut changes {
                     if let Reason::NodeDrains(node) = planned.reason
                         && constraints.outside.contains(&node)

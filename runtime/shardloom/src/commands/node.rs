@@ -128,7 +128,7 @@ struct StartFlags {
     /// Create a new cluster, unless the data directory already belongs to one.
     #[arg(long, env = "SHARDLOOM_BOOTSTRAP")]
     bootstrap: bool,
-    /// Number of shards in a new cluster. To change it later, restore a backup into a new cluster
+    /// Number of shards in a new cluster. `shardloom pool set default --shards N` adds more later
     /// [default: 1024]
     #[arg(long, value_name = "N")]
     shards: Option<u32>,

@@ -74,7 +74,7 @@ pub struct Deploy {
     shard_function: Option<PathBuf>,
     /// Pool function that chooses each key's pool, as a component file or a project directory.
     ///
-    /// It replaces `--pool-prefix`. Requires object scope.
+    /// A matching `--pool-prefix` takes precedence. Requires object scope.
     #[arg(long, value_name = "FILE|DIR")]
     pool_function: Option<PathBuf>,
 

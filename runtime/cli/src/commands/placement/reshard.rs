@@ -7,7 +7,7 @@ use anyhow::ensure;
 use clap::Args;
 use indicatif::HumanBytes;
 use serde_json::Value;
-use shardloom_api::pools::{RESHARD, ReshardReport, ReshardRequest};
+use shardloom_api::pools::{PoolMove, RESHARD, ReshardReport, ReshardRequest};
 use shardloom_api::workloads::{LIST, SHOW};
 use shardloom_protocol::layout::PoolLayout;
 
@@ -65,7 +65,7 @@ struct Changes {
     /// Put the keys with a prefix into a pool. `PREFIX=` removes a prefix. Can be repeated.
     #[arg(long, value_name = "PREFIX=POOL", value_parser = parse_pool_prefix)]
     pool_prefix: Vec<(String, String)>,
-    /// Pool function, as a component file or a project directory, or `none`. It replaces all prefixes.
+    /// Pool function, as a component file or a project directory, or `none`.
     #[arg(long, value_name = "FILE|DIR")]
     pool_function: Option<PathBuf>,
     /// Shard function, as a component file or a project directory, or `built-in`.
@@ -144,7 +144,6 @@ impl Changes {
             Some(path) if path == Path::new(NO_FUNCTION) => rule.function = None,
             Some(path) => {
                 rule.function = Some(resolve_and_upload(client, path, ProjectKind::PoolFunction)?);
-                rule.prefixes.clear();
             }
             None => {}
         }
@@ -180,6 +179,9 @@ fn format_report(name: &str, report: &ReshardReport, is_dry_run: bool) -> String
         HumanBytes(report.moved_bytes),
         Duration::from_millis(report.pause_ms).as_secs_f64(),
     );
+    for PoolMove { from, to, objects } in &report.pool_moves {
+        text += &format!("{objects} object(s) from pool {from} to pool {to}\n");
+    }
     if dropped_records > 0 {
         text += &format!("{dropped_records} idempotency record(s) did not fit\n");
     }

@@ -9,7 +9,7 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use futures::stream;
-use shardloom_api::backup::{BackupQuery, Kept, Retained};
+use shardloom_api::backup::{BackupQuery, Kept, Retained, WorkloadPools};
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::{RetainForBackup, RetainMessages};
 use shardloom_protocol::peer::ShardPart;
@@ -35,6 +35,15 @@ pub async fn names(server: Arc<NodeServer>, _: AdminRequest) -> Result<BTreeMap<
         return Err(Problem::new(Code::Refused, detail));
     }
     Ok(server.cluster.saved_names().into_iter().map(|(name, saved)| (name, Kept(saved))).collect())
+}
+
+/// `GET /v1/admin/backup/pools`. Unlike the names, they are available during a restore, which may resume.
+pub async fn pools(
+    server: Arc<NodeServer>,
+    _: AdminRequest,
+) -> Result<BTreeMap<String, WorkloadPools>, Problem> {
+    let names = server.cluster.saved_names().into_iter();
+    Ok(names.filter_map(|(name, saved)| Some((name, WorkloadPools::from_saved(&saved)?))).collect())
 }
 
 /// `GET /v1/admin/backup/deletions`

@@ -20,6 +20,7 @@ use crate::cluster::control_log::AppliedEntry;
 use crate::operate::state::usage;
 use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
+use crate::view::View;
 
 /// The time limit for replacing a shard function. The CLI waits five minutes for a whole deploy.
 const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(240);
@@ -227,7 +228,12 @@ async fn check_objects(
     let (name, report) = (&request.workload, comparison::compare(server, request, deadline).await?);
     let subject = if current.pools == candidate.pools { "shard function" } else { "layout" };
     if let Some(moved) = &report.moved {
-        return Err(rejection(name, subject, &describe_move(moved, authorization.role()), change));
+        return Err(rejection(
+            name,
+            subject,
+            &describe_move(&server.cluster.view(), moved, authorization.role()),
+            change,
+        ));
     }
     let mut notes = vec![format!(
         "the new {subject} places all {} object(s) of {name} as before, and now applies to all versions",
@@ -274,12 +280,19 @@ async fn first_disagreement(
 }
 
 /// Describes a move. The key is omitted for roles that cannot list objects.
-fn describe_move(MovedKey { key, from, to }: &MovedKey, role: TokenRole) -> String {
+fn describe_move(view: &View, MovedKey { key, from, to }: &MovedKey, role: TokenRole) -> String {
     let subject = match role >= TokenRole::Admin {
         true => format!("the key {key:?}"),
         false => "a key (only the admin role sees which)".to_owned(),
     };
     match to {
+        Some(to) if view.pool_name(*from) != view.pool_name(*to) => {
+            format!(
+                "would move {subject} from pool {} to pool {}",
+                view.pool_name(*from),
+                view.pool_name(*to)
+            )
+        }
         Some(to) => format!("would move {subject} from shard {from} to shard {to}"),
         None => format!("fails on {subject}, which is on shard {from}"),
     }
@@ -297,7 +310,7 @@ fn rejection(name: &str, subject: &str, reason: &str, change: &ControlCommand) -
     }
     let detail = format!(
         "the new {subject} of {name} {reason}. Nothing was changed. To move the objects, run `shardloom reshard` \
-         with the same project or options, and then deploy again. Add --dry-run to count them first. To keep the \
+         with the project or the new options, and then deploy again. Add --dry-run to count them first. To keep the \
          current {subject}, remove the change from the options or from shardloom.toml"
     );
     Problem::new(Code::Refused, detail)

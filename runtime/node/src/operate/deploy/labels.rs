@@ -3,6 +3,7 @@
 use shardloom_api::nodes::NodeState;
 use shardloom_control::Labels;
 use shardloom_protocol::layout::PoolLayout;
+use shardloom_sharding::ids::ShardId;
 
 use crate::problem::{Code, Problem};
 use crate::view::View;
@@ -31,6 +32,21 @@ pub fn check_satisfiable(
                  other workloads require. Start a node with `--label KEY=VALUE` for each label (`shardloom nodes` \
                  lists labels)",
                 Vec::from_iter(required.iter().map(|(key, value)| format!("{key}={value}"))).join(" and ")
+            );
+            return Err(Problem::new(Code::Refused, detail));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that shards which are about to receive a workload's data are only on the nodes of their pools.
+pub fn check_in_pools(view: &View, shards: impl IntoIterator<Item = ShardId>) -> Result<(), Problem> {
+    for shard in shards {
+        if let Some(node) = view.replica_outside_pool(shard) {
+            let detail = format!(
+                "shard {shard} of pool {} is still on node {node}, which lacks the pool's labels. Correct the labels, \
+                 or add a node that has them",
+                view.pool_name(shard)
             );
             return Err(Problem::new(Code::Refused, detail));
         }

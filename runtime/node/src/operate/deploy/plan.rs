@@ -99,6 +99,9 @@ impl DeployPlan {
         if rollout == Rollout::All {
             labels::check_satisfiable(&view, name, &spec.pools, &labels)?;
         }
+        if !spec.is_gateway() && current.is_none_or(|current| current.spec.pools != spec.pools) {
+            labels::check_in_pools(&view, spec.pools.shards(&view.pools))?;
+        }
         consent.check_change(&view, name, GuardedChange::Activate(&requested))?;
         let ValidationReport { confirmed_by, mut notes } =
             validate_until(server, name, &spec, deadline).await?;

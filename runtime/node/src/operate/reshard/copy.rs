@@ -1,9 +1,6 @@
 //! Reads a workload's rows on an old shard, and sends them to the owners of their new shards. The rows pass
 //! through no other node, and through no other disk.
 
-use std::collections::BTreeMap;
-
-use futures::future::join_all;
 use shardloom_objects::history::is_history_row;
 use shardloom_objects::object::object_of;
 use shardloom_objects::quota::metered_bytes;
@@ -11,26 +8,17 @@ use shardloom_objects::reshard::live::{self, Destination, MovedRecord, Row, Shar
 use shardloom_objects::reshard::possible_shards;
 use shardloom_protocol::layout::Layout;
 use shardloom_protocol::peer::TransferError;
-use shardloom_protocol::reshard::{CopySummary, ReshardStep, ShardSize};
-use shardloom_protocol::shard_file::{StateRow, encode_rows};
+use shardloom_protocol::reshard::{CopySummary, ShardSize};
 use shardloom_sharding::ids::ShardId;
-use tokio::time::{Instant, sleep};
 
-use super::STALL_TIMEOUT;
-use super::owners::{Owners, RETRY_DELAY, group_by_owner};
+use super::owners::Owners;
+use super::sender::RowSender;
 use super::store::{CopyTarget, ServedShard, refused};
 use crate::calls::lookup::{ShardLookupError, shard_by_layout};
 use crate::view::View;
 
-/// The bytes of rows that are sent together. With one more large message, they fit in a peer request.
-const BUFFER_BYTES_MAX: usize = 2 << 20;
-
-/// Maximum bytes of one old shard's idempotency records that are copied to several shards, because their
-/// key is unknown: about a million copies.
-const RECORD_COPIES_BYTES_MAX: u64 = 128 << 20;
-/// The part of that limit within which the copies include their replies. The rest is for the evidence of
-/// execution alone.
-const REPLY_COPIES_BYTES_MAX: u64 = RECORD_COPIES_BYTES_MAX / 2;
+/// Maximum size of all copies of one reply whose key is unknown. That is the largest reply on 32 shards.
+const REPLY_COPIES_BYTES_MAX: usize = 1 << 20;
 
 /// Reads the rows as a copy under `layout` would, and writes nothing.
 pub(super) async fn measure(
@@ -57,8 +45,9 @@ struct Copier<'a> {
     target: Option<&'a CopyTarget>,
     /// Consecutive rows usually have the same key, and components are slow.
     last_lookup: Option<(String, ShardId)>,
-    buffers: BTreeMap<ShardId, Vec<StateRow>>,
-    buffered_bytes: usize,
+    /// Whether the shard's keys could move to several pools.
+    spans_pools: bool,
+    sender: RowSender<'a>,
     summary: CopySummary,
 }
 
@@ -70,8 +59,8 @@ impl<'a> Copier<'a> {
         layout: &'a Layout,
         target: Option<&'a CopyTarget>,
     ) -> Copier<'a> {
-        let (buffers, summary) = Default::default();
-        Copier { owners, view, shard, layout, target, last_lookup: None, buffers, buffered_bytes: 0, summary }
+        let (sender, summary) = (RowSender::new(owners), CopySummary::default());
+        Copier { owners, view, shard, layout, target, last_lookup: None, spans_pools: true, sender, summary }
     }
 
     async fn run(mut self) -> Result<CopySummary, TransferError> {
@@ -93,8 +82,7 @@ impl<'a> Copier<'a> {
                     Destination::Key(key, row) => {
                         let shard = self.locate(&key).await?;
                         if object_of(&row.0).is_some() && last_object.as_ref() != Some(&key) {
-                            self.summary.objects += 1;
-                            self.summary.moved_objects += u64::from(shard != self.shard);
+                            self.count_object(shard);
                             last_object = Some(key);
                         }
                         (shard, row)
@@ -105,13 +93,17 @@ impl<'a> Copier<'a> {
                 self.add(shard, row, |target| &target.namespace).await?;
             }
         }
-        let (mut range, mut copies_bytes) = (live::record_range(), 0);
+        let pools = &*self.view.pools;
+        let old = self.view.workloads.get(name).ok_or(TransferError::NotServed)?.spec.layout();
+        let candidates = possible_shards((old, pools), (self.layout.as_ref(), pools), self.shard);
+        self.spans_pools = !pools.are_in_one_pool(&candidates);
+        let mut range = live::record_range();
         while let Some(page) = served.next_page(&namespace, &mut range).await? {
             for (row, value) in page {
-                self.add_record(copy.stage_record(&row, &value).map_err(refused)?, &mut copies_bytes).await?;
+                self.add_record(copy.stage_record(&row, &value).map_err(refused)?, &candidates).await?;
             }
         }
-        self.flush().await?;
+        self.sender.flush().await?;
         served.wait_committed().await?;
         Ok(CopySummary { counters: copy.counters(), ..self.summary })
     }
@@ -132,30 +124,29 @@ impl<'a> Copier<'a> {
         Ok(shard)
     }
 
-    /// A record whose key is unknown goes to every shard that the key could move to. If those are in
-    /// several pools, it loses its reply.
-    async fn add_record(&mut self, record: MovedRecord, copies_bytes: &mut u64) -> Result<(), TransferError> {
-        if let Some(key) = &record.key {
-            let shard = self.locate(key).await?;
+    /// A record whose key is unknown is [spread](super::spread) over `candidates`. If those are in several
+    /// pools, it loses its reply.
+    async fn add_record(
+        &mut self,
+        mut record: MovedRecord,
+        candidates: &[ShardId],
+    ) -> Result<(), TransferError> {
+        let only_shard = match (&record.key, candidates) {
+            (Some(key), _) => Some(self.locate(key).await?),
+            (None, [shard]) => Some(*shard),
+            (None, _) => None,
+        };
+        if let Some(shard) = only_shard {
             return self.add(shard, record.row, |target| &target.records_namespace).await;
         }
-        let (pools, own_shard) = (&self.view.pools, self.shard);
-        let old =
-            self.view.workloads.get(self.owners.workload).ok_or(TransferError::NotServed)?.spec.layout();
-        let shards = possible_shards((old, pools), (self.layout.as_ref(), pools), own_shard);
-        let total_with = |row: &Row| *copies_bytes + (shards.len() * (row.0.len() + row.1.len())) as u64;
-        let keeps_reply = pools.are_in_one_pool(&shards) && total_with(&record.row) <= REPLY_COPIES_BYTES_MAX;
-        let row = if keeps_reply { record.row } else { record.without_reply().map_err(refused)? };
-        let total = total_with(&row);
-        if total > RECORD_COPIES_BYTES_MAX {
-            self.summary.dropped_records += 1;
-            return Ok(());
+        if self.spans_pools || record.row.1.len() * candidates.len() > REPLY_COPIES_BYTES_MAX {
+            record.strip_reply().map_err(refused)?;
         }
-        *copies_bytes = total;
-        for shard in shards {
-            self.add(shard, row.clone(), |target| &target.records_namespace).await?;
-        }
-        Ok(())
+        let (shard, row) = record.gather(candidates).ok_or_else(|| refused("the new layout has no shard"))?;
+        self.summary.bytes += (row.0.len() + row.1.len()) as u64;
+        self.summary.gathering_shards.insert(shard);
+        let Some(target) = self.target else { return Ok(()) };
+        self.sender.send(shard, &target.records_namespace, row).await
     }
 
     async fn add(
@@ -164,50 +155,22 @@ impl<'a> Copier<'a> {
         row: Row,
         namespace: fn(&CopyTarget) -> &String,
     ) -> Result<(), TransferError> {
-        let (row, value) = row;
-        let bytes = row.len() + value.len();
-        let metered = if is_history_row(&row) { 0 } else { metered_bytes(&row, &value) };
-        self.summary.bytes += bytes as u64;
-        self.summary.moved_bytes += if shard == self.shard { 0 } else { bytes as u64 };
+        let bytes = (row.0.len() + row.1.len()) as u64;
+        let metered = if is_history_row(&row.0) { 0 } else { metered_bytes(&row.0, &row.1) };
+        self.summary.bytes += bytes;
+        self.summary.moved_bytes += if shard == self.shard { 0 } else { bytes };
         self.summary.fullest_old_bytes += metered;
-        self.summary.new_sizes.entry(shard).or_default().add(ShardSize { metered, total: bytes as u64 });
+        self.summary.new_sizes.entry(shard).or_default().add(ShardSize { metered, total: bytes });
         let Some(target) = self.target else { return Ok(()) };
-        let row = StateRow::new(namespace(target), &row, value);
-        self.buffered_bytes += row.key.len() + row.value.len() + size_of::<u64>();
-        self.buffers.entry(shard).or_default().push(row);
-        if self.buffered_bytes < BUFFER_BYTES_MAX { Ok(()) } else { self.flush().await }
+        self.sender.send(shard, namespace(target), row).await
     }
 
-    /// Sends the buffered rows, and waits until their shards have committed them.
-    async fn flush(&mut self) -> Result<(), TransferError> {
-        let mut unsent = BTreeMap::new();
-        for (shard, rows) in std::mem::take(&mut self.buffers) {
-            unsent.insert(shard, encode_rows(&rows).map_err(refused)?);
-        }
-        self.buffered_bytes = 0;
-        let deadline = Instant::now() + STALL_TIMEOUT;
-        loop {
-            let view = self.owners.server.cluster.view();
-            if !unsent.is_empty() {
-                CopyTarget::new(&view, self.owners)?;
-            }
-            let requests =
-                group_by_owner(&view, unsent.keys().copied()).into_iter().map(|(owner, shards)| {
-                    let rows = shards.iter().map(|shard| unsent[shard].clone()).collect();
-                    self.owners.request(owner, shards, ReshardStep::Store(rows))
-                });
-            for (shard, result) in join_all(Vec::from_iter(requests)).await.into_iter().flatten() {
-                match result {
-                    Ok(_) => drop(unsent.remove(&shard)),
-                    Err(refusal @ TransferError::Refused(_)) => return Err(refusal),
-                    Err(_) => {}
-                }
-            }
-            let Some(shard) = unsent.keys().next() else { return Ok(()) };
-            if Instant::now() >= deadline {
-                return Err(refused(format!("the new shard {shard} is unavailable")));
-            }
-            sleep(RETRY_DELAY).await;
+    fn count_object(&mut self, new_shard: ShardId) {
+        self.summary.objects += 1;
+        self.summary.moved_objects += u64::from(new_shard != self.shard);
+        let pools = [self.shard, new_shard].map(|shard| self.view.pool_name(shard));
+        if pools[0] != pools[1] {
+            *self.summary.pool_moves.entry(pools.map(str::to_owned)).or_default() += 1;
         }
     }
 }

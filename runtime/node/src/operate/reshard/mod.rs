@@ -6,19 +6,22 @@
 //! | measure | finds keys without a shard, and what does not fit, before anything pauses | `copy`, `capacity` |
 //! | drain | confirms that no call is running, and no message is in flight | `drain` |
 //! | copy | sends its rows directly to their new owners | `copy`, `store` |
+//! | spread | copies the idempotency records whose key is unknown to several shards | `spread` |
 //! | merge | adds the rows that a new shard's objects share | `store` |
 
 mod capacity;
 mod copy;
 mod drain;
 mod owners;
+mod sender;
+mod spread;
 mod store;
 
 use std::time::Duration;
 
 use futures::future::BoxFuture;
 use futures::{StreamExt, stream};
-use shardloom_api::pools::ReshardReport;
+use shardloom_api::pools::{PoolMove, ReshardReport};
 use shardloom_control::ControlCommand;
 use shardloom_control::admin_operations::ReshardPhase;
 use shardloom_control::level::POOLS;
@@ -53,6 +56,9 @@ const STALL_TIMEOUT: Duration = Duration::from_secs(15);
 const CLEANUP_TIMEOUT: Duration = Duration::from_secs(60);
 const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Maximum size of the copies of the idempotency records whose key is unknown: about two million copies,
+/// which take a few seconds of the pause.
+const SPREAD_BYTES_MAX: u64 = 128 << 20;
 /// The rate and the fixed cost from which a dry run estimates the pause.
 const ESTIMATED_BYTES_PER_MS: u64 = 20_000;
 const ESTIMATED_FIXED_MS: u64 = 300;
@@ -139,7 +145,9 @@ pub async fn reshard(
 
 fn with_summary(report: ReshardReport, summary: &CopySummary) -> ReshardReport {
     let CopySummary { objects, bytes, moved_objects, moved_bytes, dropped_records, .. } = *summary;
-    ReshardReport { objects, bytes, moved_objects, moved_bytes, dropped_records, ..report }
+    let moves = summary.pool_moves.clone().into_iter();
+    let pool_moves = moves.map(|([from, to], objects)| PoolMove { from, to, objects }).collect();
+    ReshardReport { objects, bytes, moved_objects, moved_bytes, pool_moves, dropped_records, ..report }
 }
 
 fn unchanged(problem: Problem) -> Problem {
@@ -156,6 +164,16 @@ fn check_request(view: &View, workload: &Workload, spec: &WorkloadSpec) -> Resul
     spec.placement().check_pools(name, &view.pools).map_err(refuse)?;
     let labels = view.required_labels.get(name).cloned().unwrap_or_default();
     deploy::labels::check_satisfiable(view, name, &spec.pools, &labels)?;
+    deploy::labels::check_in_pools(view, spec.pools.shards(&view.pools))?;
+    if let Some(shard) =
+        view.map.shards().find(|shard| view.map.owner(*shard).is_none() || view.is_down(*shard))
+    {
+        let detail = format!(
+            "shard {shard} of pool {} is unavailable, and a reshard must check every shard for messages to {name}",
+            view.pool_name(shard)
+        );
+        return Err(Problem::new(Code::ShardUnavailable, detail).executed(Executed::No));
+    }
     view.operations.check_unlocked(name).map_err(|error| refuse(error.to_string()))
 }
 
@@ -227,6 +245,7 @@ impl Coordinator<'_> {
         let pools = self.server.cluster.view().pools.clone();
         let old_shards = self.workload.spec.pools.shards(&pools);
         let mut summary = owners.run(&ReshardStep::Copy, old_shards, STALL_TIMEOUT).await?;
+        summary.merge(self.spread(owners, Vec::from_iter(summary.gathering_shards.iter().copied())).await?);
         self.check_capacity(&summary)?;
         let new_shards = self.spec.pools.shards(&self.server.cluster.view().pools);
         summary.merge(owners.run(&ReshardStep::Merge(summary.counters), new_shards, STALL_TIMEOUT).await?);
@@ -234,6 +253,16 @@ impl Coordinator<'_> {
         let switch = self.write_with_retries(ControlStep::Switch(id)).await?;
         self.server.cluster.await_applied(switch).await;
         Ok(summary)
+    }
+
+    /// Spreads all gathered records, or none if they exceed their limit.
+    async fn spread(&self, owners: Owners<'_>, shards: Vec<ShardId>) -> Result<CopySummary, Problem> {
+        let expected =
+            owners.run(&ReshardStep::Spread { is_dry_run: true }, shards.clone(), STALL_TIMEOUT).await?;
+        if expected.bytes > SPREAD_BYTES_MAX {
+            return Ok(CopySummary { dropped_records: expected.spread_records, ..CopySummary::default() });
+        }
+        owners.run(&ReshardStep::Spread { is_dry_run: false }, shards, STALL_TIMEOUT).await
     }
 
     /// Returns only if the reshard has been ended by an operator or the leader.
@@ -292,12 +321,13 @@ pub fn serve(server: &NodeServer, request: ReshardRequest) -> BoxFuture<'_, Resh
                         .await
                         .map(done)
                 }
+                ReshardStep::Spread { is_dry_run } => spread::spread(owners, shard, *is_dry_run).await,
                 ReshardStep::Merge(counters) => store::merge(owners, shard, *counters).await,
             };
             (shard, result)
         };
         let concurrency = match step {
-            ReshardStep::Measure(_) | ReshardStep::Copy => CONCURRENT_COPIES,
+            ReshardStep::Measure(_) | ReshardStep::Copy | ReshardStep::Spread { .. } => CONCURRENT_COPIES,
             ReshardStep::Drain | ReshardStep::Store(_) | ReshardStep::Merge(_) => CONCURRENT_WRITES,
         };
         stream::iter(shards.into_iter().enumerate()).map(run).buffer_unordered(concurrency).collect().await

@@ -52,8 +52,11 @@ fn format_warning(alarm: &FunctionAlarm, view: &View, may_see_keys: bool) -> Str
         Some(StateScope::Object) => "Deploy a fix that keeps the other keys on their shards".to_owned(),
         _ => format!("If {workload} has state, deploy the fix under another workload name"),
     };
+    let has_pool_rule =
+        view.workloads.get(workload).is_some_and(|workload| workload.spec.pools.may_use_any_pool());
+    let subject = if has_pool_rule { "choice of a pool or a shard for" } else { "shard function of" };
     format!(
-        "the shard function of {workload} failed for {calls} recent call(s), most recently {seconds_ago} s \
+        "the {subject} {workload} failed for {calls} recent call(s), most recently {seconds_ago} s \
          ago{key}: {}. These calls return shard-function-failed; other keys are unaffected. Fix the function \
          or avoid these keys. {remedy}",
         sanitize(reason)

@@ -151,11 +151,51 @@ fn pool_without_nodes_is_not_served_elsewhere() {
         for shard in cluster.shards(0)?.iter().filter(|shard| shard.pool == "us") {
             ensure!(shard.replicas == [only_node.clone()], "{shard:?}");
         }
+        check_fails(cluster, "reshard shop --pool eu", "of pool us is unavailable")?;
         ensure!(run(cluster, &format!("why {shard}"))?.contains("pool       us"));
         restart(cluster, 1)?;
         let notes = cluster
             .wait("the pool", WAIT_TIMEOUT, |cluster| call(cluster, "shop", "us/vault", "notes", ""))?;
         ensure!(notes == planted("us") + "\n", "{notes}");
+        Ok(())
+    });
+}
+
+#[test]
+fn mistyped_label_costs_no_replica_and_admits_no_data() {
+    with_regions(4, |cluster| {
+        run(cluster, "pool set us --replicas 2")?;
+        cluster.deploy("posted", "shop", &OBJECT_SCOPE)?;
+        cluster.terminate(3)?;
+        cluster.restart_with(3, &["--label=region=usa".to_owned()])?;
+        let (labelled, mistyped) =
+            (cluster.id_of(1)?, cluster.wait("the node", WAIT_TIMEOUT, |cluster| cluster.id_of(3))?);
+        cluster.wait("the status to report the label", WAIT_TIMEOUT, |cluster| {
+            let status = String::from_utf8(cluster.cli_output(&["status"])?.stdout)?;
+            ensure!(
+                status.contains("4 shard(s) of pool us remain on nodes that have lost its labels"),
+                "{status}"
+            );
+            Ok(())
+        })?;
+        cluster.wait_until_settled(WAIT_TIMEOUT)?;
+        run(cluster, "rebalance now")?;
+        cluster.wait_until_settled(WAIT_TIMEOUT)?;
+        for shard in cluster.shards(0)?.iter().filter(|shard| shard.pool == "us") {
+            ensure!(
+                shard.owner.as_ref() == Some(&labelled) && shard.replicas.contains(&mistyped),
+                "{shard:?}"
+            );
+        }
+        check_fails(cluster, "reshard shop --pool us", "lacks the pool's labels")?;
+        check_fails(cluster, &format!("deploy {} --pool us", guest("counter")?), "lacks the pool's labels")?;
+
+        let flags = [cluster.join_flags(&cluster.create_token()?)?, label_flags(1)].concat();
+        cluster.add(&flags)?;
+        cluster.wait("the new node to replace it", WAIT_TIMEOUT, |cluster| {
+            run(cluster, "reshard shop --pool us")
+        })?;
+        ensure!(!shard_of(cluster, "shop", "k")?.replicas.contains(&mistyped));
         Ok(())
     });
 }
@@ -241,6 +281,11 @@ fn unknown_pool_misplaces_nothing() {
         ensure!(call(cluster, "shop", "ada.eu", "add", "2")? == "2");
         ensure!(shard_of(cluster, "shop", "ada.eu")?.pool == "eu");
         check_fails(cluster, &format!("{deploy} --pool default"), "shardloom reshard")?;
+        run(cluster, "pool create hot --shards 1")?;
+        ensure!(
+            run(cluster, "reshard shop --pool-prefix ada=hot")?
+                .contains("1 object(s) from pool eu to pool hot")
+        );
         run(cluster, &deploy)?;
         ensure!(call(cluster, "shop", "ada.eu", "get", "")? == "2");
 

@@ -159,6 +159,9 @@ fn older_backup_is_restored_into_the_current_pools() {
         call(cluster, "shop", "b", "note", "later")?;
         cluster.cli(&["restore", &backup, "--workload", "shop", "--workload", "ledger"])?;
         ensure!(shard_of(cluster, "shop", "b")?.pool == "eu");
+        run(cluster, "undeploy shop")?;
+        cluster.cli(&["restore", &backup, "--workload", "shop", "--workload", "ledger"])?;
+        ensure!(shard_of(cluster, "shop", "b")?.pool == "eu");
         traffic.verify(cluster)
     });
 }

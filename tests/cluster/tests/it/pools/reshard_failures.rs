@@ -3,6 +3,7 @@
 use std::process::Stdio;
 
 use anyhow::{Context, Result, ensure};
+use serde_json::Value;
 use shardloom_harness::cluster::{Cluster, with_cluster};
 use shardloom_harness::http::call_path;
 
@@ -106,12 +107,24 @@ fn record_of_a_key_without_rows_survives_or_stops_the_reshard() {
         run(cluster, &format!("reshard rowless --pool other --shard-function {}", guest("by-tenant")?))?;
         ensure!(is_replayed(cluster, 0)?, "the call has run again");
 
+        // The second of these reshards starts with a copy on each shard.
+        run(cluster, "pool set other --shards 64")?;
+        let mut sizes = Vec::new();
+        for function in [guest("by-tenant")?, guest("by-range")?, guest("by-tenant")?] {
+            let report = run(cluster, &format!("reshard rowless --json --shard-function {function}"))?;
+            sizes.push(
+                serde_json::from_str::<Value>(&report)?["rowless"]["bytes"].as_u64().context("no size")?,
+            );
+            ensure!(is_replayed(cluster, 0)?, "the call has run again");
+        }
+        ensure!(sizes[2] <= 3 * sizes[0], "the copies have grown: {sizes:?}");
+
+        run(cluster, "pool create wide --shards 2048")?;
         (1..TOO_MANY).try_for_each(|key| is_replayed(cluster, key).map(drop))?;
-        run(cluster, "pool set other --shards 2048")?;
-        check_fails(cluster, "reshard rowless", "--drop-idempotency-records")?;
-        is_replayed(cluster, TOO_MANY - 1)?.then_some(()).context("the call has run again")?;
-        let preview = run(cluster, "reshard rowless --dry-run --drop-idempotency-records")?;
-        ensure!(preview.contains("did not fit"), "{preview}");
+        check_fails(cluster, "reshard rowless --pool wide", "--drop-idempotency-records")?;
+        ensure!(is_replayed(cluster, TOO_MANY - 1)?, "the call has run again");
+        let report = run(cluster, "reshard rowless --pool wide --drop-idempotency-records")?;
+        ensure!(report.contains("1500 idempotency record(s) did not fit"), "{report}");
         Ok(())
     });
 }

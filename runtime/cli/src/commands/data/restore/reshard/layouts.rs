@@ -15,13 +15,13 @@ pub(super) struct PoolChange {
 impl PoolChange {
     /// Returns a saved workload's layout in the cluster.
     ///
-    /// A deployed workload keeps its pools, so that a restore does not take its data out of them. Any other
+    /// A known workload keeps its pools, so that a restore takes no data out of them. Any other
     /// keeps its number of shards in the pools that have at most grown, and uses all shards of the others.
-    pub(super) fn adapt(&self, saved: LayoutRef<'_>, deployed: Option<&PoolLayout>) -> Layout {
-        let rule = deployed.unwrap_or(saved.pools);
+    pub(super) fn adapt(&self, saved: LayoutRef<'_>, current: Option<&PoolLayout>) -> Layout {
+        let rule = current.unwrap_or(saved.pools);
         let rule = PoolLayout { jurisdictions: saved.pools.jurisdictions, ..rule.clone() };
-        let pools = rule.with_shard_counts(&self.new, |name, pool| match (deployed, self.old.get(name)) {
-            (Some(deployed), _) => deployed.shard_count(name, pool),
+        let pools = rule.with_shard_counts(&self.new, |name, pool| match (current, self.old.get(name)) {
+            (Some(current), _) => current.shard_count(name, pool),
             (None, Some(old)) if pool.ranges().starts_with(old.ranges()) => {
                 saved.pools.shard_count(name, old)
             }

@@ -12,8 +12,9 @@ use anyhow::{Context, bail, ensure};
 use functions::ShardFunctions;
 pub(crate) use functions::{FUNCTION_OPTION, FunctionOverride};
 use sha2::{Digest as _, Sha256};
+use shardloom_api::backup::{POOLS, WorkloadPools};
 use shardloom_api::status::STATUS;
-use shardloom_api::workloads::{LIST, Workload};
+use shardloom_api::workloads::LIST;
 use shardloom_backup::files::RowSink;
 use shardloom_backup::parallel::map_shards;
 use shardloom_backup::sent_messages;
@@ -22,7 +23,7 @@ use shardloom_objects::reshard::{
     FullestShard, KeyMovement, ReshardPlan, SplitSummary, Splitter, merge_shard,
 };
 use shardloom_protocol::digest::Digest;
-use shardloom_protocol::layout::{Layout, PoolLayout, unknown_pool};
+use shardloom_protocol::layout::{Layout, unknown_pool};
 use shardloom_protocol::saved::SavedWorkloadState;
 use shardloom_protocol::workload::{StateScope, WorkloadSpec};
 use shardloom_sharding::canary;
@@ -56,9 +57,12 @@ pub(crate) fn prepare(
     let (original, origin) = (backup.names(), origin(backup.digest, status.shard_count));
     apply_overrides(backup, names, overrides).context("nothing was changed")?;
     let pools = PoolChange { old: backup.manifest.pools(), new: status.pool_table() };
-    let deployed = client.read(&LIST)?.value;
+    // A cluster without pools has one possible layout.
+    let current = if pools.new.is_initial() { BTreeMap::new() } else { client.read(&POOLS)?.value };
     let adapt = |name: &str, saved: &SavedWorkloadState| {
-        pools.adapt(saved.layout(), deployed_pools(&deployed, name, saved))
+        let scope = WorkloadPools::from_saved(saved).map(|saved| saved.state_scope);
+        let current = current.get(name).filter(|current| Some(current.state_scope) == scope);
+        pools.adapt(saved.layout(), current.map(|current| &current.pools))
     };
 
     let mut movements = BTreeMap::new();
@@ -100,17 +104,6 @@ pub(crate) fn prepare(
     };
     check_scopes(backup, names, &plan)?;
     reshard(client, backup, names, plan, layouts).context("cannot move the objects; nothing was changed")
-}
-
-/// Returns the pools of the deployed workload, unless the saved one is of another kind.
-fn deployed_pools<'a>(
-    deployed: &'a [Workload],
-    name: &str,
-    saved: &SavedWorkloadState,
-) -> Option<&'a PoolLayout> {
-    let is_gateway = matches!(saved, SavedWorkloadState::Deployed(saved) if saved.running().any(|version| version.spec.is_gateway()));
-    let spec = &deployed.iter().find(|workload| workload.name == name)?.spec;
-    (!is_gateway && !spec.is_gateway() && spec.state_scope == scope_of(saved)).then_some(&spec.pools)
 }
 
 /// Returns the workloads of the backup whose keys are on other shards in the cluster.
