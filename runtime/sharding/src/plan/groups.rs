@@ -192,3 +192,77 @@ fn plan_part(
     }
     changes
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::ids::{DiskId, Epoch, Replica};
+    use crate::plan::{Zone, plan_with_reasons};
+
+    const POOL_SHARDS: u32 = 12;
+    const POOLS: u32 = 2;
+    /// More rounds than any of these maps needs to settle.
+    const ROUNDS_MAX: usize = 20;
+
+    fn member(node: u64) -> Member {
+        let replica = Replica { node: NodeId(node), disk: DiskId(node) };
+        Member { replica, capacity: 100, zone: Zone(0), status: MemberStatus::Live }
+    }
+
+    /// Each bit of a node's label admits it to one pool.
+    fn groups(labels: &[u8]) -> Groups {
+        Groups::new((0..POOLS).map(|pool| {
+            let outside = (0..).zip(labels).filter(|(_, label)| *label & (1 << pool) == 0);
+            let outside = outside.map(|(node, _)| NodeId(node)).collect();
+            (pool * POOL_SHARDS..(pool + 1) * POOL_SHARDS, Constraints { outside, ..Constraints::default() })
+        }))
+    }
+
+    /// Applies plans until one is empty, and checks each change.
+    fn settle(map: &mut ShardMap, labels: &[u8], replicas: u8) {
+        let (groups, members) = (groups(labels), Vec::from_iter((0..labels.len() as u64).map(member)));
+        let settings = PlanSettings { replicas, threshold_percent: 5, moves_max: None };
+        for _ in 0..ROUNDS_MAX {
+            let cooling_down = &BTreeSet::new();
+            let inputs =
+                GroupInputs { map, members: &members, weights: &[], sizes_mib: None, settings, cooling_down };
+            let changes = groups.plan(&inputs, |group| {
+                plan_with_reasons(group.map, group.members, &[], None, &group.settings, cooling_down)
+            });
+            if changes.is_empty() {
+                return;
+            }
+            for PlannedChange { change, .. } in changes {
+                assert!(groups.permit(map, &change), "{change:?} leaves its pool");
+                assert!(
+                    change.replicas.len() >= map.replicas(change.shard).count(),
+                    "{change:?} loses a replica"
+                );
+                map.assign(change.shard, Epoch(change.base.0 + 1), Some(change.owner), &change.replicas)
+                    .unwrap();
+            }
+        }
+        panic!("the plans do not settle");
+    }
+
+    proptest! {
+        #[test]
+        fn relabelling_loses_no_replica_and_leaves_no_pool(
+            labellings in prop::collection::vec(prop::array::uniform6(0_u8..4), 1..4),
+            replicas in 1_u8..4,
+        ) {
+            let mut map = ShardMap::new(POOLS * POOL_SHARDS);
+            for labels in labellings {
+                settle(&mut map, &labels, replicas);
+                let groups = groups(&labels);
+                for shard in map.shards() {
+                    let outside = &groups.constraints(shard).unwrap().outside;
+                    let inside = map.replicas(shard).filter(|replica| !outside.contains(&replica.node)).count();
+                    prop_assert_eq!(inside, usize::from(replicas).min(labels.len() - outside.len()));
+                }
+            }
+        }
+    }
+}
