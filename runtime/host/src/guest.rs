@@ -15,6 +15,7 @@ use wit::shardloom::shard::shard_info;
 use wit::wasi::config::store as config;
 use wit::wasi::logging::logging;
 
+use crate::bindings::placement::shardloom::shard::placement;
 use crate::bindings::shard_handler as wit;
 use crate::buckets::Buckets;
 use crate::call::Request;
@@ -28,7 +29,7 @@ use crate::limiter::StoreLimiter;
 use crate::limits::Limits;
 use crate::logs::{InstanceLog, LogLevel};
 use crate::outgoing::{HttpHooks, OutgoingHttp};
-use crate::placement::PlacementSource;
+use crate::placement::{Placement, PlacementSource};
 use crate::recipients::Recipients;
 use crate::sql::Database;
 use crate::stop::StopReason;
@@ -173,6 +174,13 @@ impl shard_info::Host for Guest {
             workload: self.names().own_name().to_owned(),
             version: info.version,
         }
+    }
+}
+
+impl placement::Host for Guest {
+    fn current(&mut self) -> placement::Location {
+        let Placement { pool, zone, labels } = self.info.placement.current();
+        placement::Location { pool, zone, labels: labels.into_iter().collect() }
     }
 }
 

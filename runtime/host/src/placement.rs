@@ -4,9 +4,6 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::bindings::placement::shardloom::shard::placement as wit;
-use crate::guest::Guest;
-
 /// The place of an instance in the cluster's topology.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Placement {
@@ -24,17 +21,14 @@ impl PlacementSource {
     pub fn new(lookup: impl Fn() -> Placement + Send + Sync + 'static) -> PlacementSource {
         PlacementSource(Arc::new(lookup))
     }
+
+    pub(crate) fn current(&self) -> Placement {
+        (self.0)()
+    }
 }
 
 impl fmt::Debug for PlacementSource {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("PlacementSource").finish_non_exhaustive()
-    }
-}
-
-impl wit::Host for Guest {
-    fn current(&mut self) -> wit::Location {
-        let Placement { pool, zone, labels } = (self.info.placement.0)();
-        wit::Location { pool, zone, labels: labels.into_iter().collect() }
     }
 }

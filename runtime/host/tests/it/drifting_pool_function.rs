@@ -1,10 +1,9 @@
-//! `drifting-pool-function`: the check before a deploy notices its state.
+//! `drifting-pool-function`: rejected, because its result depends on earlier calls.
 
-use crate::fixture::Fixture;
+use crate::fixture::{Fixture, guest};
 
 #[tokio::test]
-async fn stateful_function_is_detected() {
-    let fixture = Fixture::new();
-    let digest = fixture.load_component("drifting-pool-function").await;
-    assert!(fixture.host.pool_function(&digest).await.unwrap().check_deterministic().is_err());
+async fn stateful_function_is_rejected() {
+    let error = Fixture::new().host.admit(&guest("drifting-pool-function")).await.unwrap_err();
+    assert!(error.to_string().contains("deterministic"), "{error}");
 }

@@ -81,7 +81,6 @@ impl PoolFunction {
         let path = resolve_component(&trial.function, ProjectKind::PoolFunction, BuildPolicy::IfNeeded)?;
         let bytes = std::fs::read(&path).with_context(|| format!("cannot read {}", path.display()))?;
         let compiled = CompiledFunction::compile_pool_function(&bytes)?;
-        compiled.function.check_deterministic()?;
         let report = Report { notes: file.notes, ..Report::new(&compiled.function, file.keys) };
         global.output().print(&serde_json::to_value(&report)?, || report.format())?;
         ensure!(report.failed_keys == 0, "the pool function failed on {} key(s)", report.failed_keys);
