@@ -1,7 +1,6 @@
-//! The Shardloom node, which connects consensus, transport, storage and guests.
+//! The Shardloom node: the HTTP server, the admin API and the background work around the path of a call.
 //!
-//! This crate must never decide which node owns a shard. `shardloom-sharding` decides that, driven by
-//! `shardloom-cluster`.
+//! Paths that start with `shardloom::` refer to the library of `shardloom-dispatch`, which has that path.
 //!
 //! Each module may use only the modules below it in this table. `tests/tidy` parses the table and enforces
 //! the order.
@@ -9,36 +8,18 @@
 //! | part | purpose |
 //! |---|---|
 //! | [`node`] | startup, shutdown, background tasks and peer request handling |
-//! | [`ingress`] | HTTP: connections, routes, workload calls, the admin API, the dashboard |
-//! | [`operate`] | admin operations: deploys, versions, backups, repairs, weighers, secrets |
-//! | [`objects`] | drives `shardloom-objects` between calls: timers, messages, feeds, listings |
+//! | [`routes`] | the handler of each endpoint |
+//! | [`admin`] | the admin API: deploys, versions, backups, repairs, weighers, secrets |
+//! | [`ingress`] | HTTP: connections, workload calls, the dashboard |
+//! | [`objects`] | drives `shardloom-objects` between calls: timers, messages, feeds |
 //! | [`server`] | the [`NodeServer`](server::NodeServer): state shared by the modules above |
-//! | [`calls`] | the call path, from the receiving node to the guest on the owner and back |
-//! | [`admission`] | caller authentication and per-key call limits |
-//! | [`guests`] | loaded components, and their secrets, outgoing requests and logs |
-//! | [`telemetry`] | metrics and traces |
-//! | [`cluster`] | the cluster client: permits, shard state, peers, the control log |
-//! | [`problem`] | error responses |
-//! | [`access`] | authorization |
-//! | [`view`] | a snapshot of the cluster, as this node knows it |
-//! | [`config`] | node configuration and limits |
-//! | [`log`] | the node's own log |
 
 // `println!` and `eprintln!` panic on a closed pipe.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]
 
-pub mod access;
-pub mod admission;
-pub mod calls;
-pub mod cluster;
-pub mod config;
-pub mod guests;
+pub mod admin;
 pub mod ingress;
-pub mod log;
 pub mod node;
 pub mod objects;
-pub mod operate;
-pub mod problem;
+pub mod routes;
 pub mod server;
-pub mod telemetry;
-pub mod view;

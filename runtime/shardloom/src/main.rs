@@ -1,6 +1,6 @@
 //! The `shardloom` binary, which combines the server and the CLI.
 //!
-//! Paths that start with `shardloom::` refer to the library of `shardloom-node`.
+//! Paths that start with `shardloom::` refer to the library of `shardloom-dispatch`.
 
 // `println!` and `eprintln!` panic on a closed pipe.
 #![cfg_attr(not(test), deny(clippy::print_stdout, clippy::print_stderr))]

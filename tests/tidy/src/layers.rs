@@ -1,30 +1,30 @@
-//! Checks crate dependencies: each heavy library is confined to one crate, and the runtime crates are
+//! Checks crate dependencies: each heavy library is confined to its owners, and the runtime crates are
 //! layered.
 
 use toml::Table;
 
 use crate::Tree;
 
-/// Each heavy library, and the only crate that may depend on it.
-const LIBRARY_OWNERS: [(&str, &str); 14] = [
-    ("quinn", "runtime/transport"),
-    ("quinn-proto", "runtime/transport"),
-    ("rustls", "runtime/transport"),
-    ("tokio-rustls", "runtime/transport"),
-    ("rcgen", "runtime/transport"),
-    ("wasmtime", "runtime/host"),
-    ("openraft", "runtime/cluster"),
-    ("chitchat", "runtime/cluster"),
-    ("lsm-tree", "runtime/store"),
-    ("sled", "runtime/store"),
-    ("object_store", "runtime/backup"),
-    ("axum", "runtime/node"),
-    ("hickory-resolver", "runtime/discovery"),
-    ("mdns-sd", "runtime/discovery"),
+/// Each heavy library, and the only crates that may depend on it.
+const LIBRARY_OWNERS: [(&str, &[&str]); 14] = [
+    ("quinn", &["runtime/transport"]),
+    ("quinn-proto", &["runtime/transport"]),
+    ("rustls", &["runtime/transport"]),
+    ("tokio-rustls", &["runtime/transport"]),
+    ("rcgen", &["runtime/transport"]),
+    ("wasmtime", &["runtime/host"]),
+    ("openraft", &["runtime/cluster"]),
+    ("chitchat", &["runtime/cluster"]),
+    ("lsm-tree", &["runtime/store"]),
+    ("sled", &["runtime/store"]),
+    ("object_store", &["runtime/backup"]),
+    ("axum", &["runtime/dispatch", "runtime/node"]),
+    ("hickory-resolver", &["runtime/discovery"]),
+    ("mdns-sd", &["runtime/discovery"]),
 ];
 
 /// Each runtime crate, and the runtime crates that it may depend on.
-const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 18] = [
+const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 19] = [
     ("runtime/sharding", &[]),
     ("runtime/protocol", &["sharding"]),
     ("runtime/objects", &["sharding", "protocol"]),
@@ -56,8 +56,25 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 18] = [
     ),
     ("runtime/cluster", &["sharding", "protocol", "control", "store", "threads", "transport", "discovery"]),
     (
+        "runtime/dispatch",
+        &[
+            "sharding",
+            "protocol",
+            "objects",
+            "control",
+            "api",
+            "store",
+            "threads",
+            "transport",
+            "discovery",
+            "host",
+            "cluster",
+        ],
+    ),
+    (
         "runtime/node",
         &[
+            "dispatch",
             "sharding",
             "protocol",
             "objects",
@@ -87,6 +104,7 @@ const ALLOWED_DEPENDENCIES: [(&str, &[&str]); 18] = [
             "host",
             "cluster",
             "cli",
+            "dispatch",
             "node",
         ],
     ),
@@ -98,7 +116,8 @@ pub fn misplaced_libraries(tree: &Tree) -> Vec<String> {
     for (folder, text) in tree.manifests() {
         for name in dependencies(text) {
             let owner = LIBRARY_OWNERS.iter().find(|(library, _)| belongs_to(&name, library));
-            if let Some((library, owner)) = owner.filter(|(_, owner)| *owner != folder) {
+            if let Some((library, owners)) = owner.filter(|(_, owners)| !owners.contains(&folder)) {
+                let owner = owners.join(" and ");
                 violations
                     .push(format!("{folder}/Cargo.toml names {name}: {library} belongs to {owner} alone"));
             }

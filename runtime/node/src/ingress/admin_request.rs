@@ -8,13 +8,13 @@ use axum::extract::{FromRequestParts, Path, Request};
 use http_body_util::{BodyExt, Collected, LengthLimitError, Limited};
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error as ValueError, UnitDeserializer};
+use shardloom::access::AuthorizedAction;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::Endpoint;
 use shardloom_api::endpoint::JSON_BODY_BYTES_MAX;
 use shardloom_control::TokenRole;
 
 use super::auth::Authorized;
-use crate::access::AuthorizedAction;
-use crate::problem::{Code, Problem};
 
 /// A parsed admin API request.
 #[derive(Debug)]
@@ -75,7 +75,7 @@ where
     B: DeserializeOwned + 'static,
 {
     /// Parses a request that has passed its authorization guard.
-    pub(super) async fn parse<R: 'static>(
+    pub(crate) async fn parse<R: 'static>(
         endpoint: &Endpoint<Q, B, R>,
         request: Request,
     ) -> Result<AdminRequest<Q, B>, Problem> {
@@ -98,7 +98,7 @@ where
     }
 }
 
-pub(super) fn parse_query<Q: DeserializeOwned>(text: &str) -> Result<Q, Problem> {
+pub(crate) fn parse_query<Q: DeserializeOwned>(text: &str) -> Result<Q, Problem> {
     let bad_request = |error| Problem::new(Code::BadRequest, format!("invalid query string: {error}"));
     serde_urlencoded::from_str(text).map_err(bad_request)
 }

@@ -12,17 +12,17 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
 use futures::stream;
 use http_body_util::{BodyExt, StreamBody};
+use shardloom::access::token_secret::digest;
+use shardloom::access::{AuthorizedAction, ClusterAction, Identity, OperationTarget, check_access};
+use shardloom::problem::{Code, Problem};
+use shardloom::view::View;
 use shardloom_api::{self as api, EndpointScope, Operation};
 use shardloom_control::TokenRole;
 use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::digest::Digest;
 use tokio::time::Instant;
 
-use crate::access::token_secret::digest;
-use crate::access::{AuthorizedAction, ClusterAction, Identity, OperationTarget, check_access};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Time that a node waits for a lease, or for the control log to catch up, before it reports that it cannot
 /// authorize a request.

@@ -7,12 +7,12 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::Request;
 use axum::response::Response;
+use shardloom::problem::{Code, Problem};
 use tower::{Layer, Service, service_fn};
 use tower_http::cors::{AllowHeaders, AllowMethods, AllowOrigin, Cors, CorsLayer, ExposeHeaders};
 
 use super::auth::PublicPaths;
 use super::hosts::authority_of;
-use crate::problem::{Code, Problem};
 
 /// How long a browser may cache a preflight response, and so how long a removed origin can still send
 /// requests without a new preflight. Browsers default to 5 s.

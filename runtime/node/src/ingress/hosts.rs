@@ -4,11 +4,11 @@ use axum::extract::Request;
 use axum::http::uri::{Authority, PathAndQuery};
 use axum::http::{Uri, header};
 use ipnet::IpNet;
+use shardloom::view::View;
 use shardloom_api::calls::RESOURCE_METADATA_PREFIX;
 
 use super::forwarded::ForwardingInfo;
 use super::paths::{WEB_PREFIX, workload_from_path};
-use crate::view::View;
 
 /// Marks a request that was routed by host, so that its workload is mounted at the root.
 #[derive(Debug, Clone)]

@@ -36,7 +36,7 @@ struct IngressRoutes {
 }
 
 impl IngressService {
-    pub(super) fn new(
+    pub(crate) fn new(
         server: Arc<NodeServer>,
         client_routes: Router,
         admin_routes: Router,

@@ -10,18 +10,17 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::serve::Listener;
 use prometheus_client::metrics::gauge::Gauge;
+use shardloom::config::NodeConfig;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::health::{HEALTHZ, METRICS, READYZ};
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 use tower::ServiceExt;
 
-use super::admin_api::health::health_response;
 use super::calls::grpc;
 use super::connection::{self, TlsMode};
+use super::connection_limits::connection_limits;
 use super::paths::CALL_PREFIX;
-use super::serve::connection_limits;
-use crate::config::NodeConfig;
-use crate::problem::{Code, Problem};
 use crate::server::shutdown::Shutdown;
 
 /// Delay before the startup server begins accepting. Most starts finish sooner, and clients that connected
@@ -83,6 +82,12 @@ fn not_joined() -> Response {
     let message =
         "the node has not joined its cluster yet: it is waiting for other members, or to be admitted";
     Problem::new(Code::NoLeader, message).into_response()
+}
+
+/// Returns the response of `/healthz`.
+pub(crate) fn health_response(has_lease: bool) -> Response {
+    let lease = if has_lease { "live" } else { "none" };
+    ([("shardloom-lease", lease)], "ok\n").into_response()
 }
 
 #[cfg(test)]

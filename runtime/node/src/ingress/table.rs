@@ -13,12 +13,12 @@ use bytes::Bytes;
 use schemars::JsonSchema;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use shardloom::problem::Problem;
 use shardloom_api::openapi::{self, OPENAPI};
 use shardloom_api::{Endpoint, Operation, Verb};
 
 use super::admin_request::AdminRequest;
 use super::auth::{RouteGuard, authorize};
-use crate::problem::Problem;
 use crate::server::NodeServer;
 
 /// A set of routes, each behind its authorization guard.

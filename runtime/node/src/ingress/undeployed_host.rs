@@ -4,9 +4,9 @@
 use axum::extract::Request;
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use axum::response::{Html, IntoResponse, Response};
+use shardloom::view::View;
 
 use super::hosts::host_of;
-use crate::view::View;
 
 /// Seconds between reloads: short compared with a build.
 const RELOAD_S: &str = "1";
@@ -25,7 +25,7 @@ const PAGE: &str = r#"<!doctype html>
 "#;
 
 /// Returns the page for a request that matched no workload, if a browser sent it to such a hostname.
-pub(super) fn page(view: &View, request: &Request) -> Option<Response> {
+pub(crate) fn page(view: &View, request: &Request) -> Option<Response> {
     let host = host_of(request).filter(|host| host.ends_with(".localhost"))?;
     let is_waiting = request.method() == Method::GET
         && accepts_html(request.headers())

@@ -13,18 +13,19 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use shardloom::admission;
+use shardloom::calls::records::load_meter::SampleWindow;
+use shardloom::calls::records::loads::SAMPLE_INTERVAL;
+use shardloom::view::View;
 use tokio::time::{Instant, MissedTickBehavior, interval, timeout_at};
 
-use crate::admission;
-use crate::calls::records::load_meter::SampleWindow;
-use crate::calls::records::loads::SAMPLE_INTERVAL;
+use crate::admin::access::expired_tokens;
+use crate::admin::components::{preload, readiness, unused};
+use crate::admin::state::deletion;
+use crate::admin::{backup, operations, reshard, secrets, shard_sizes, weigh};
 use crate::ingress::calls::object_calls;
 use crate::objects::{erasure_notices, history, live, messages, timers};
-use crate::operate::components::{preload, readiness, unused};
-use crate::operate::state::deletion;
-use crate::operate::{backup, expired_tokens, operations, reshard, secrets, shard_sizes, weigh};
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Delay between a change of the view and a sweep of all shards' tasks.
 const SWEEP_DELAY: Duration = Duration::from_secs(2);

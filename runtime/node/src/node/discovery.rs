@@ -6,13 +6,12 @@ use std::path::Path;
 use anyhow::{Context, ensure};
 use data_encoding::HEXLOWER;
 use sha2::{Digest as _, Sha256};
+use shardloom::config::NodeConfig;
 use shardloom_api::text::{decode, trim_token};
 use shardloom_cluster::{BootstrapPlan, DiscoveryConfig};
 use shardloom_discovery::{SeedSource, own_address};
 use shardloom_protocol::digest::Digest;
 use shardloom_transport::SECRET_CHARS_MIN;
-
-use crate::config::NodeConfig;
 
 /// Maximum size of a secret file.
 const SECRET_BYTES_MAX: u64 = 4096;

@@ -4,6 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom::access::{AccessError, Identity};
+use shardloom::calls::outcome::to_wire;
+use shardloom::calls::router::{relays, streams};
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_host as host;
 use shardloom_protocol::credentials::Credentials;
@@ -15,17 +18,15 @@ use shardloom_sharding::ids::NodeId;
 use shardloom_transport::Tunnel;
 use tokio::time::Instant;
 
-use crate::access::{AccessError, Identity};
-use crate::calls::outcome::to_wire;
-use crate::calls::router::{relays, streams};
-use crate::ingress::peer_api;
-use crate::objects::{flush, history, inspect, live, messages, sizes, timers};
-use crate::operate::backup::{self, database_export, restore};
-use crate::operate::components::missing;
-use crate::operate::deploy::{comparison, sample_keys};
-use crate::operate::state::{deletion, usage};
-use crate::operate::status::{serving, state_limit};
-use crate::operate::{fence, reshard, weigh};
+use crate::admin::backup::{self, database_export, restore};
+use crate::admin::components::missing;
+use crate::admin::deploy::{comparison, sample_keys};
+use crate::admin::objects::sizes;
+use crate::admin::state::{deletion, usage};
+use crate::admin::status::{serving, state_limit};
+use crate::admin::{fence, reshard, weigh};
+use crate::objects::{flush, history, inspect, live, messages, timers};
+use crate::routes::peer_api;
 use crate::server::NodeServer;
 
 /// Maximum time that a peer may ask this node to wait for the control log.

@@ -3,7 +3,7 @@
 
 pub(crate) use shardloom_api::text::escape_bytes as escape;
 
-use crate::problem::{Code, Problem};
+use shardloom::problem::{Code, Problem};
 
 /// Reverses [`escape`]. Fails on an invalid escape sequence.
 pub(crate) fn unescape(text: &str) -> Result<Vec<u8>, Problem> {

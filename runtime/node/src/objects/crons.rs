@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom::problem::{Code, Problem};
 use shardloom_protocol::call::{Executed, GuestRequest};
 use shardloom_protocol::durable_objects::CRON_KEY;
 use shardloom_protocol::operation::Operation;
 use shardloom_protocol::workload::WorkloadSpec;
 
 use super::internal_call;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// The time limit for starting the scheduler, which covers a failover of its shard.

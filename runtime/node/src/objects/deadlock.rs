@@ -7,14 +7,14 @@ use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom::calls::call_chain::cycle_problem;
+use shardloom::calls::follow_up::object_calls::AWAITED_METHOD;
+use shardloom::problem::Problem;
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::live::{ObjectName, QuerySource};
 use tokio::time::sleep;
 
 use super::live::queries::query_object;
-use crate::calls::call_chain::cycle_problem;
-use crate::calls::follow_up::object_calls::AWAITED_METHOD;
-use crate::problem::Problem;
 use crate::server::NodeServer;
 
 /// The age at which a call is slow, and the delay before each search. A deadlock lasts for three of them.

@@ -8,7 +8,7 @@
 //! | deploy, rollback, new secret | its activation | the object's next call |
 //! | eviction, recycling, an operator's edit | its mark | the object's next call |
 //!
-//! In each case, [`run`] queues the same [call](crate::calls::task::residents::flush_call).
+//! In each case, [`run`] queues the same [call](shardloom::calls::task::residents::flush_call).
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -16,12 +16,12 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
+use shardloom::calls::task::residents::PendingObject;
+use shardloom::calls::task::residents::flush_call::FLUSH_TIMEOUT;
 use shardloom_protocol::peer::rpc;
 use shardloom_transport::TrafficClass;
 use tokio::time::{sleep, timeout};
 
-use crate::calls::task::residents::PendingObject;
-use crate::calls::task::residents::flush_call::FLUSH_TIMEOUT;
 use crate::server::NodeServer;
 
 /// The shortest interval between two scans of the instances, and between two checks of the holds.

@@ -6,16 +6,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom::calls::state_handles::StateHandle;
+use shardloom::cluster::peers::skip_failures;
+use shardloom::cluster::state::ShardWriteError;
+use shardloom::view::View;
 use shardloom_objects::history;
 use shardloom_objects::rows::HISTORY_HEADS;
 use shardloom_protocol::peer::rpc;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::calls::state_handles::StateHandle;
-use crate::cluster::peers::skip_failures;
-use crate::cluster::state::ShardWriteError;
 use crate::server::NodeServer;
-use crate::view::View;
 use shardloom_transport::TrafficClass;
 
 /// The longest time between two checks of the shards. A change of the view starts one at once.

@@ -8,6 +8,15 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use sha2::{Digest as _, Sha256};
+use shardloom::access::AuthorizedAction;
+use shardloom::calls::lookup::{self, check_not_restoring};
+use shardloom::calls::object_key;
+use shardloom::calls::task::ROWS_DELETED_HEADER;
+use shardloom::cluster::state::{ShardState, ShardWriteError};
+use shardloom::cluster::workload_state::WorkloadState;
+use shardloom::guests;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::Workload;
 use shardloom_api::objects::{
     DatabaseSummary, Erased, ObjectListQuery, Objects, Row, RowChange, RowPatch, RowPatchResult, Rows,
     RowsQuery,
@@ -32,16 +41,7 @@ use tokio::time::{Instant, sleep};
 use super::bytes_as_text::{escape, unescape};
 use super::internal_call::{restore_point, run, run_audited};
 use super::paging::{self, PEER_TIMEOUT};
-use crate::access::AuthorizedAction;
-use crate::calls::lookup::{self, check_not_restoring};
-use crate::calls::object_key;
-use crate::calls::task::ROWS_DELETED_HEADER;
-use crate::cluster::state::{ShardState, ShardWriteError};
-use crate::cluster::workload_state::WorkloadState;
-use crate::guests;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::Workload;
 
 /// Maximum number of rows per page.
 const ROWS_MAX: usize = 1_000;
@@ -193,7 +193,7 @@ fn take_database(rows: &mut Vec<StateRow>) -> Option<DatabaseSummary> {
 }
 
 /// Like [`rows`], but returns the rows as they are stored, and whether the page is full.
-pub(super) async fn stored_rows(
+pub(crate) async fn stored_rows(
     server: &NodeServer,
     name: &str,
     key: &str,

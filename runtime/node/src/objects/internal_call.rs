@@ -3,6 +3,11 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom::access::AuthorizedAction;
+use shardloom::calls::outcome::failure_problem;
+use shardloom::calls::request::CallRequest;
+use shardloom::calls::task::RESTORE_POINT_HEADER;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::messages::CHANGES_MAX;
 use shardloom_api::timers::Act;
 use shardloom_protocol::call::{GuestReply, GuestRequest};
@@ -10,15 +15,10 @@ use shardloom_protocol::durable_objects::is_object_key;
 use shardloom_protocol::operation::Operation;
 use tokio::time::Instant;
 
-use crate::access::AuthorizedAction;
-use crate::calls::outcome::failure_problem;
-use crate::calls::request::CallRequest;
-use crate::calls::task::RESTORE_POINT_HEADER;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// Runs an operation through the call queue of a workload's key, and returns the owner's reply.
-pub(super) async fn run(
+pub(crate) async fn run(
     server: &NodeServer,
     workload: &str,
     key: &str,
@@ -30,7 +30,7 @@ pub(super) async fn run(
 }
 
 /// Returns the restore point that an edit has started.
-pub(super) fn restore_point(reply: &GuestReply) -> Option<u64> {
+pub(crate) fn restore_point(reply: &GuestReply) -> Option<u64> {
     reply.headers.iter().find(|(name, _)| name == RESTORE_POINT_HEADER)?.1.parse().ok()
 }
 
@@ -52,7 +52,7 @@ pub(super) async fn exchange(
     send(server, workload, request, operation, timeout).await
 }
 
-pub(super) async fn send(
+pub(crate) async fn send(
     server: &NodeServer,
     workload: &str,
     request: GuestRequest,
@@ -100,7 +100,7 @@ fn check_durable_object(
 }
 
 /// Like [`run`], on behalf of an operator. The audit log records the operator, the action and any rejection.
-pub(super) async fn run_audited(
+pub(crate) async fn run_audited(
     server: &NodeServer,
     authorization: &AuthorizedAction,
     action: String,

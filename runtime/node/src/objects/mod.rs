@@ -4,10 +4,7 @@
 //! - [`timers`] fires timers, [`messages`] delivers messages, and [`live`] handles queries, feeds and
 //!   WebSockets.
 //! - [`inspect`] reads and edits an object's state. [`paging`] builds lists that span all shards.
-//! - [`sql`] runs an operator's statements on an object's database. [`migration_check`] tries migrations on
-//!   all objects.
-//! - [`workflows`] decodes the rows of workflow runs for the CLI and the dashboard.
-//! - [`staged_restore`] restores a large object.
+//! - [`sql`] runs an operator's statements on an object's database.
 //! - [`crons`] starts a Wrangler project's cron triggers.
 //! - [`deadlock`] finds Durable Objects that await each other.
 //! - [`erasure_notices`] makes the other nodes drop their records of an erased object.
@@ -19,13 +16,9 @@ pub mod erasure_notices;
 pub mod flush;
 pub mod history;
 pub mod inspect;
-mod internal_call;
+pub(crate) mod internal_call;
 pub mod live;
 pub mod messages;
-pub mod migration_check;
 pub mod paging;
-pub mod sizes;
 pub mod sql;
-pub mod staged_restore;
 pub mod timers;
-pub mod workflows;

@@ -6,6 +6,11 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
+use shardloom::calls::lookup::{check_not_restoring, lookup_workload};
+use shardloom::cluster::coverage::{ShardCoverage, query_live_nodes};
+use shardloom::cluster::state::ShardState;
+use shardloom::problem::Problem;
+use shardloom::view::View;
 use shardloom_host::StateError;
 use shardloom_objects::rows::next_key;
 use shardloom_objects::waits::ShardConditions;
@@ -16,12 +21,7 @@ use shardloom_sharding::ids::NodeId;
 use shardloom_transport::TrafficClass;
 use tokio::time::Instant;
 
-use crate::calls::lookup::{check_not_restoring, lookup_workload};
-use crate::cluster::coverage::{ShardCoverage, query_live_nodes};
-use crate::cluster::state::ShardState;
-use crate::problem::Problem;
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Maximum size of one node's page, not counting its last row.
 pub const PAGE_BYTES: usize = 1 << 20;

@@ -5,6 +5,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde::de::DeserializeOwned;
+use shardloom::access::AuthorizedAction;
+use shardloom::calls::object_key;
+use shardloom::calls::task::sql::MIGRATIONS_HEADER;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::sql::{
     JsonSqlValue, LIST_TABLES, SqlRequest, SqlResult, TIMEOUT_MS_DEFAULT, TIMEOUT_MS_MAX,
 };
@@ -15,10 +19,6 @@ use shardloom_protocol::sql::{SqlCommand, SqlReply};
 
 use super::inspect::object_scoped_workload;
 use super::internal_call::{exchange, restore_point, send};
-use crate::access::AuthorizedAction;
-use crate::calls::object_key;
-use crate::calls::task::sql::MIGRATIONS_HEADER;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// The time that a statement may wait before it starts. The owner may first have to compile SQLite.

@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
+use shardloom::cluster::frozen::FrozenShard;
 use shardloom_protocol::shard_file::ShardFileEncoder;
 use tokio::time::Instant;
-
-use crate::cluster::frozen::FrozenShard;
 
 /// The reads in progress on this node, by transfer ID.
 #[derive(Default)]

@@ -2,9 +2,8 @@
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use shardloom::view::View;
 use shardloom_api::calendar::{format_span, format_utc, now_unix_ms};
-
-use crate::view::View;
 
 /// How long before expiry to warn. This covers a weekend and a holiday for operators who renew manually.
 const WARN_BEFORE_MS: u64 = 14 * 86_400_000;

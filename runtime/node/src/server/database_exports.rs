@@ -4,11 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::{Mutex, MutexGuard};
+use shardloom::cluster::frozen::FrozenShard;
 use shardloom_objects::sql_pages::Head;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
-
-use crate::cluster::frozen::FrozenShard;
 
 /// Maximum number of concurrent exports per node. Each one holds its shard's new writes in memory.
 pub(crate) const EXPORTS_MAX: usize = 8;

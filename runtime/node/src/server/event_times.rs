@@ -11,10 +11,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use parking_lot::{Mutex, MutexGuard};
+use shardloom::cluster::ClusterClient;
+use shardloom::cluster::history::EntryTimeRange;
 use shardloom_api::calendar::now_unix_ms;
-
-use crate::cluster::ClusterClient;
-use crate::cluster::history::EntryTimeRange;
 
 /// Number of timestamps retained. This is four times the number of retained events, because workloads and
 /// tokens can be older than those.

@@ -4,9 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
+use shardloom::view::View;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-
-use crate::view::View;
 
 /// The fraction of a node's subscribers that a workload leaves to the others by default: one in ten.
 const RESERVE_DIVISOR: u64 = 10;

@@ -5,10 +5,9 @@ use std::fmt;
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use shardloom::problem::{Code, Problem};
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
-
-use crate::problem::{Code, Problem};
 
 /// How long a change waits for the lock. This is one second longer than it takes to detect a disconnected
 /// client.

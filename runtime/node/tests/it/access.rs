@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use serde_json::json;
-use shardloom::ingress::routes::table;
 use shardloom_api::{EndpointScope, Operation};
 use shardloom_control::TokenRole;
+use shardloom_node::routes::table;
 use shardloom_protocol::peer::{PeerReply, PeerRequest};
 use shardloom_sharding::ids::NodeId;
 use tokio::time::{sleep, timeout};

@@ -5,9 +5,9 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use shardloom::config::limits::{Limits, Timings};
-use shardloom::ingress::routes::table;
 use shardloom_api::Verb;
 use shardloom_harness::raw;
+use shardloom_node::routes::table;
 
 use crate::test_cluster::{ADMIN_TOKEN, SHARDS, TestCluster, long_timeouts, short_timeouts};
 use crate::wait::until;

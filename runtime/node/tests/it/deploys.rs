@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use serde_json::json;
-use shardloom::operate::components::unused;
+use shardloom_node::admin::components::unused;
 
 use crate::client::{Client, key_owned_by, sha256};
 use crate::guests::guest;

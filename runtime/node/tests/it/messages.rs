@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::{Value, json};
-use shardloom::objects::messages::warnings::local_blocked;
+use shardloom_node::objects::messages::warnings::local_blocked;
 use shardloom_objects::key_layout::OUTBOX;
 use shardloom_objects::messages::{
     Channel, DEAD_LETTER, InboxMessage, PENDING, RETAINED, SentMessage, decode, encode, row,

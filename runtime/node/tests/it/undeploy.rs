@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use serde_json::json;
-use shardloom::operate::state::deletion::LeftoverNamespaces;
 use shardloom_control::ControlCommand;
 use shardloom_control::operations::DeleteState;
+use shardloom_node::admin::state::deletion::LeftoverNamespaces;
 use shardloom_protocol::batch::Change;
 use shardloom_protocol::shard_file::{ShardFileDecoder, ShardFilePart};
 use shardloom_sharding::ids::ShardId;

@@ -4,11 +4,11 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail};
 use shardloom::config::NodeConfig;
-use shardloom::node::boot;
 use shardloom_cli::client::Client;
 use shardloom_cli::output;
 use shardloom_cli::watch::ProjectWatcher;
 use shardloom_cluster::ClusterError;
+use shardloom_node::node::boot;
 use shardloom_threads::CallRuntime;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::{JoinError, JoinSet};

@@ -16,10 +16,10 @@ mod salvage;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use shardloom::operate::rescue_token;
 use shardloom_cli::sdk_files::{self, FileSet, SdkFile};
 use shardloom_cli::{Command as Client, Global, client_error, output, terminal};
 use shardloom_cluster::ClusterError;
+use shardloom_node::admin::access::rescue_token;
 use shardloom_store::EXIT_DAMAGED;
 
 static SDK_FILES: &[SdkFile] = include!(concat!(env!("OUT_DIR"), "/sdk_files.rs"));

@@ -4,8 +4,8 @@ use anyhow::{Context, bail};
 use serde::Serialize;
 use serde_json::json;
 use shardloom::config::{Limits, NodeConfig, Timings};
-use shardloom::node::discovery::read_secret;
 use shardloom_cli::output::Output;
+use shardloom_node::node::discovery::read_secret;
 use shardloom_transport::https::HttpsAcceptor;
 
 /// Every section except the limits and timings.

@@ -3,17 +3,17 @@
 
 use std::sync::Arc;
 
+use shardloom::calls::outcome::{CallResponse, failure_problem};
+use shardloom::calls::request::CallRequest;
+use shardloom::calls::task::execute::COUNTED_HEADER;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::Workload;
 use shardloom_protocol::call::{Executed, ReplySource};
 use shardloom_protocol::operation::Operation;
 
 use super::interrupt::run_check;
 use super::route_call;
-use crate::calls::outcome::{CallResponse, failure_problem};
-use crate::calls::request::CallRequest;
-use crate::calls::task::execute::COUNTED_HEADER;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::Workload;
 
 /// The errors of a check that reached no verdict because of the class's own code.
 const CRASHES: [Code; 4] = [Code::GuestTrap, Code::GuestLimit, Code::GuestTimeout, Code::Failed];

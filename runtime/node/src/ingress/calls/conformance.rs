@@ -10,10 +10,10 @@ use axum::http::{Method, StatusCode, Version, header};
 use axum::response::Response;
 use bytes::Bytes;
 use hyper::body::Frame;
+use shardloom::problem::{Code, Problem};
 
 use super::live::upgrade;
 use crate::ingress::paths::{CALL_PREFIX, WEB_PREFIX};
-use crate::problem::{Code, Problem};
 
 /// Rejects requests that two HTTP implementations could interpret differently, and requests for unsupported
 /// features.

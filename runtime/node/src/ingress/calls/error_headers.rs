@@ -5,15 +5,15 @@ use std::sync::Arc;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use shardloom::problem::NodeResponseMarker;
+use shardloom::view::{View, Workload};
 use shardloom_api::calls::RESOURCE_METADATA_PREFIX;
 
 use super::login;
 use super::web::is_preflight;
 use crate::ingress::cross_origin::PREFLIGHT_MAX_AGE;
 use crate::ingress::paths::{WEB_PREFIX, workload_from_path};
-use crate::problem::NodeResponseMarker;
 use crate::server::NodeServer;
-use crate::view::{View, Workload};
 
 /// The wildcard origin.
 const ANY: &str = "*";

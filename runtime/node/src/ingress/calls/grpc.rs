@@ -6,9 +6,8 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
+use shardloom::problem::{Code, Problem};
 use shardloom_protocol::call::Executed;
-
-use crate::problem::{Code, Problem};
 
 /// The header that carries the caller's timeout.
 const TIMEOUT: &str = "grpc-timeout";

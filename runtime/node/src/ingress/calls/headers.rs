@@ -10,6 +10,10 @@ use bytes::{Bytes, BytesMut};
 use futures::stream;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
+use shardloom::access::token_secret;
+use shardloom::calls::outcome::CallLocation;
+use shardloom::problem::{Code, NodeResponseMarker, Problem};
+use shardloom::view::View;
 use shardloom_api::calls::{CLUSTER_HEADER, LAYOUT_HEADER};
 use shardloom_control::AccessTokens;
 use shardloom_host::fields;
@@ -17,10 +21,6 @@ use shardloom_protocol::call::ReplySource;
 use shardloom_sharding::ids::{ClusterId, Epoch};
 
 use super::layout_header;
-use crate::access::token_secret;
-use crate::calls::outcome::CallLocation;
-use crate::problem::{Code, NodeResponseMarker, Problem};
-use crate::view::View;
 
 /// The prefix of Shardloom's own headers.
 const OWN_PREFIX: &str = "shardloom-";

@@ -3,18 +3,18 @@
 
 use std::sync::Arc;
 
+use shardloom::calls::outcome::CallResponse;
+use shardloom::calls::request::{CHECKED_INTERRUPT_HEADER, CallRequest};
+use shardloom::calls::task::FROM_HEADER;
+use shardloom::problem::Problem;
+use shardloom::view::Workload;
 use shardloom_objects::sockets;
 use shardloom_protocol::call::Executed;
 use shardloom_protocol::live::{QuerySource, SocketHook, SocketId};
 use shardloom_protocol::operation::Operation;
 
 use super::route_call;
-use crate::calls::outcome::CallResponse;
-use crate::calls::request::{CHECKED_INTERRUPT_HEADER, CallRequest};
-use crate::calls::task::FROM_HEADER;
-use crate::problem::Problem;
 use crate::server::NodeServer;
-use crate::view::Workload;
 
 /// The header that marks the query.
 const CHECK_HEADER: &str = "shardloom-interrupt";

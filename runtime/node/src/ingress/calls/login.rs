@@ -7,14 +7,14 @@ use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::HeaderValue;
 use axum::response::{IntoResponse, Response};
+use shardloom::problem::{Code, NodeResponseMarker, Problem};
+use shardloom::view::View;
 use shardloom_api::calls::{RESOURCE_METADATA_PREFIX, ResourceMetadata};
 
 use crate::ingress::forwarded::ForwardingInfo;
 use crate::ingress::hosts::{RoutedByHost, authority_of, normalize_host};
 use crate::ingress::paths::workload_from_path;
-use crate::problem::{Code, NodeResponseMarker, Problem};
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Returns the URL as the client sees it, split into the root and the path with its query string.
 fn external_url(server: &NodeServer, view: &View, request: &Request, path: &str) -> Option<(String, String)> {

@@ -10,6 +10,9 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use shardloom::access::{RunRequest, Trigger, check_access};
+use shardloom::calls::message_ids;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::endpoint::encode_segment;
 use shardloom_api::messages::{
     FateQuery, ManyMessages, MessageAck, MessageChange, MessageListQuery, Messages, MessagesChanged, Sent,
@@ -23,14 +26,11 @@ use tokio::time::Instant;
 
 use super::web::key;
 use super::{CallTarget, DEFAULT_TYPE, execute, headers, percent_decode, respond, workload_name};
-use crate::access::{RunRequest, Trigger, check_access};
-use crate::calls::message_ids;
 use crate::ingress::admin_request::{AdminRequest, parse_query};
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::ingress::forwarded;
 use crate::ingress::paths::{SEND_PREFIX, SENT_PREFIX, workload_from_path};
 use crate::objects::messages::{listing, sent};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// `POST /v1/send/{workload}/{key}?method=NAME`

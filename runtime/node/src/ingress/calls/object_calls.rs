@@ -5,6 +5,9 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::Request;
+use shardloom::calls::follow_up::object_calls::OutgoingCall;
+use shardloom::calls::outcome::failure_problem;
+use shardloom::problem::Problem;
 use shardloom_protocol::durable_objects::worker_of;
 use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::operation::Operation;
@@ -13,10 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::{CallTarget, check_key, execute, record_metrics};
-use crate::calls::follow_up::object_calls::OutgoingCall;
-use crate::calls::outcome::failure_problem;
 use crate::objects::deadlock;
-use crate::problem::Problem;
 use crate::server::NodeServer;
 
 /// Executes the calls, from a task of its own, since it is woken for each of them.

@@ -6,9 +6,8 @@ use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
+use shardloom::problem::{Code, Problem};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-
-use crate::problem::{Code, Problem};
 
 /// hyper's own rejections are shorter than this, and ours are longer.
 const BARE_REJECTION_BYTES_MAX: usize = 200;

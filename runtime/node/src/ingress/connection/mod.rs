@@ -50,7 +50,8 @@ use self::idle::{ActivityToken, ConnectionTimeouts, TimeoutIo, TrackedBody};
 use self::malformed::ErrorBodyIo;
 use self::takeover::{ConnectionSlot, HoldingIo, SubscriberResponse, TakenConnection, Takeover};
 use self::unread::UnreadTracker;
-use crate::calls::in_flight::ConnectionBudget;
+use shardloom::calls::in_flight::ConnectionBudget;
+
 use crate::server::shutdown::Shutdown;
 
 /// Time for which a connection is still read after its last response, so that a client that is still sending
@@ -381,8 +382,8 @@ mod tests {
     use tokio::io::duplex;
 
     use super::*;
-    use crate::config::limits::{Limits, Timings};
-    use crate::ingress::serve::connection_limits;
+    use crate::ingress::connection_limits::connection_limits;
+    use shardloom::config::limits::{Limits, Timings};
 
     /// The request's body never ends, so hyper finishes as soon as it has buffered the response. The pipe is
     /// too small to take that response in one write.

@@ -4,9 +4,8 @@
 use axum::extract::Path;
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
+use shardloom::problem::{Code, Problem};
 use shardloom_page::{File, INDEX};
-
-use crate::problem::{Code, Problem};
 
 /// Security headers: only the dashboard's own scripts run, it cannot be framed, and it only connects to its
 /// own origin.

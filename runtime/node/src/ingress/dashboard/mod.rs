@@ -12,6 +12,8 @@ use axum::extract::{Request, State};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::View;
 use shardloom_control::TokenRole;
 use tower::{Service, service_fn};
 
@@ -21,10 +23,8 @@ use super::connection::ViaTls;
 use super::hosts::{authority_of, host_of};
 use super::{forwarded, undeployed_host};
 use crate::ingress::paths::WEB_PREFIX;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::admin_address::RequestOrigin;
-use crate::view::View;
 
 /// Headers that stop a browser from rendering a workload's reply if it is navigated to one.
 const OPAQUE_DATA_HEADERS: [(HeaderName, &str); 3] = [
@@ -37,7 +37,7 @@ const OPAQUE_DATA_HEADERS: [(HeaderName, &str); 3] = [
 const CALLER_AUTHORIZATION: HeaderName = HeaderName::from_static("shardloom-caller-authorization");
 
 /// Returns the routes of the admin address, built on the API's routes.
-pub(super) fn admin_router(server: Arc<NodeServer>, public_paths: PublicPaths, api: Router) -> Router {
+pub(crate) fn admin_router(server: Arc<NodeServer>, public_paths: PublicPaths, api: Router) -> Router {
     let rest = service_fn(move |request: Request| {
         let (server, public_paths, mut api) = (Arc::clone(&server), public_paths.clone(), api.clone());
         async move { Ok::<Response, Infallible>(handle_api(&server, &public_paths, &mut api, request).await) }
@@ -102,7 +102,7 @@ async fn call_api(api: &mut Router, request: Request) -> Response {
 
 /// Handles dashboard paths on the client address. Browsers are redirected to the admin address. Clients that
 /// do not accept HTML, such as load balancers, get a line of text.
-pub(super) async fn redirect(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
+pub(crate) async fn redirect(State(server): State<Arc<NodeServer>>, request: Request) -> Response {
     if let Some(page) = undeployed_host::page(&server.cluster.view(), &request) {
         return page;
     }

@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use shardloom::view::View;
 use shardloom_objects::limits::EVENT_BYTES_MAX;
 use shardloom_protocol::live::FeedSubscription;
 use shardloom_protocol::peer::rpc;
@@ -17,7 +18,6 @@ use super::feed_publisher;
 use super::request::request_large;
 use crate::server::NodeServer;
 use crate::server::subscriptions::Feed;
-use crate::view::View;
 
 /// Interval at which owners are polled for all subscribed feeds. A lost notification delays events by this
 /// long.

@@ -6,6 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::stream::{FuturesUnordered, StreamExt};
+use shardloom::calls::follow_up::subscriptions::{NOTIFICATION_OVERHEAD_BYTES, PendingNotification};
+use shardloom::calls::lookup::shard_of;
+use shardloom::view::View;
 use shardloom_objects::feed;
 use shardloom_protocol::live::{
     FeedBacklog, FeedNotification, FeedSubscription, ObjectName, PublishedEntries,
@@ -17,10 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout_at};
 
 use super::request::request_large;
-use crate::calls::follow_up::subscriptions::{NOTIFICATION_OVERHEAD_BYTES, PendingNotification};
-use crate::calls::lookup::shard_of;
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Maximum size of the notifications queued for one node, and of one response, unless a single item is
 /// larger. Either fits into one peer message. A node that misses some fetches them.

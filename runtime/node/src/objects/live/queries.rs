@@ -4,6 +4,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use http::uri::PathAndQuery;
+use shardloom::calls::outcome::failure_problem;
+use shardloom::calls::records::failures::truncate_text;
+use shardloom::calls::request::CallRequest;
+use shardloom::calls::task::{QUERY_TIMEOUT, http_target};
 use shardloom_host::{GuestQuery, GuestQueryError};
 use shardloom_protocol::call::{GuestRequest, HttpTarget};
 use shardloom_protocol::live::{ObjectName, QuerySource};
@@ -12,10 +16,6 @@ use shardloom_threads::run_on_call_threads;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::calls::outcome::failure_problem;
-use crate::calls::records::failures::truncate_text;
-use crate::calls::request::CallRequest;
-use crate::calls::task::{QUERY_TIMEOUT, http_target};
 use crate::server::NodeServer;
 
 /// Executes the queries of this node's guests. Their number is limited by the number of running calls.

@@ -5,6 +5,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::TryFutureExt;
+use shardloom::calls::lookup::{ShardLookupError, shard_of};
+use shardloom::calls::request::CallRequest;
+use shardloom::calls::state_handles::StateHandle;
+use shardloom::cluster::state::{ShardWriteError, batch, to_changes};
+use shardloom::problem::Code;
+use shardloom::view::View;
 use shardloom_host::{StateError, Write};
 use shardloom_objects::channels::{BlockReason, ChannelId, DeliveryProgress};
 use shardloom_objects::key_layout::OUTBOX;
@@ -16,13 +22,7 @@ use shardloom_sharding::ids::ShardId;
 use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::Instant;
 
-use crate::calls::lookup::{ShardLookupError, shard_of};
-use crate::calls::request::CallRequest;
-use crate::calls::state_handles::StateHandle;
-use crate::cluster::state::{ShardWriteError, batch, to_changes};
-use crate::problem::Code;
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Time allowed for a delivery before it is retried.
 const DELIVERY_TIMEOUT: Duration = Duration::from_secs(10);

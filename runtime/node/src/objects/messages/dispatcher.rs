@@ -7,6 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt;
+use shardloom::calls::follow_up::undelivered::DeliveryQueue;
+use shardloom::cluster::workload_state::WorkloadState;
+use shardloom::view::View;
+use shardloom::view::owned_shards::OwnedShards;
 use shardloom_control::Erasures;
 use shardloom_host::{StateError, StateView};
 use shardloom_objects::channels::{BlockReason, ChannelId, DeliveryProgress};
@@ -18,11 +22,7 @@ use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, sleep};
 
 use super::delivery::{deliver, is_backup_running, release};
-use crate::calls::follow_up::undelivered::DeliveryQueue;
-use crate::cluster::workload_state::WorkloadState;
 use crate::server::NodeServer;
-use crate::view::View;
-use crate::view::owned_shards::OwnedShards;
 
 /// Delay before rechecking whether this node serves a shard that it owns.
 const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use shardloom::access::AuthorizedAction;
+use shardloom::cluster::state::ShardState;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::messages::{
     Act, Message as ApiMessage, MessageAck, MessageChange, MessageListQuery, Messages,
 };
@@ -14,12 +17,9 @@ use shardloom_protocol::peer::{NodePage, rpc};
 use shardloom_protocol::waits::WaitReason;
 use shardloom_sharding::ids::NodeId;
 
-use crate::access::AuthorizedAction;
-use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escape;
 use crate::objects::internal_call::{self, QueuedChange};
 use crate::objects::paging::{self, PagedRow};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 impl PagedRow for ListedMessage {

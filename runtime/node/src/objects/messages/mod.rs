@@ -2,7 +2,7 @@
 //! sends one batch. [`sent`] reports a message's status to its sender, [`listing`] lets operators list and
 //! change messages, and [`warnings`] reports problems that need attention.
 //!
-//! Receiving and executing messages is in [`calls`](crate::calls).
+//! Receiving and executing messages is in [`calls`](shardloom::calls).
 
 pub mod delivery;
 pub mod dispatcher;

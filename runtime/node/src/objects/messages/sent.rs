@@ -2,6 +2,9 @@
 
 use std::time::Duration;
 
+use shardloom::calls::shared_rows::WAITING_MAX;
+use shardloom::calls::state_handles::StateHandle;
+use shardloom::problem::{Code, Problem};
 use shardloom_host::{StateError, StateView};
 use shardloom_objects::messages::{DEAD_LETTER, InboxMessage, PENDING, decode, parse_inbox_row, row};
 use shardloom_objects::replies::{IdempotencyStatus, IdempotentCall};
@@ -10,9 +13,6 @@ use shardloom_protocol::peer::{TransferError, rpc};
 use shardloom_transport::TrafficClass;
 use tokio::time::{Instant, sleep};
 
-use crate::calls::shared_rows::WAITING_MAX;
-use crate::calls::state_handles::StateHandle;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// Interval between polls for a waiting client. Too short for a user to notice.

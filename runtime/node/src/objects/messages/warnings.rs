@@ -3,15 +3,15 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use shardloom::cluster::peers::skip_failures;
+use shardloom::view::View;
 use shardloom_objects::messages::DEAD_LETTER;
 use shardloom_protocol::messages::{BlockedMessages, MessageAlert};
 use shardloom_protocol::peer::rpc;
 use shardloom_transport::TrafficClass;
 
-use crate::cluster::peers::skip_failures;
 use crate::objects::timers::warnings::count_rows;
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Time allowed for a node to respond before `status` continues without it.
 const PEER_TIMEOUT: Duration = Duration::from_millis(500);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use shardloom::view::View;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::nodes::NodeRole;
 use shardloom_sharding::cluster_time::median;
@@ -10,7 +11,6 @@ use shardloom_sharding::protocol::rules::AllRules;
 use tokio::time::sleep;
 
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Interval between clock polls. Correct clocks do not drift noticeably in that time.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);

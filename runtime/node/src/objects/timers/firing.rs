@@ -8,6 +8,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
+use shardloom::calls::request::CallRequest;
+use shardloom::calls::router::RouteStep;
+use shardloom::calls::task::call_duration_max;
+use shardloom::cluster::state::ShardState;
+use shardloom::cluster::workload_state::WorkloadState;
+use shardloom::view::owned_shards::OwnedShards;
+use shardloom::view::{View, WAKE_TIMER};
 use shardloom_objects::staged_restore;
 use shardloom_objects::timer_scan::{TimerPage, TimerScan};
 use shardloom_objects::timer_scheduler::{SchedulerCommand, SchedulerEvent, WorkloadShard};
@@ -19,15 +26,8 @@ use shardloom_sharding::ids::ShardId;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::calls::request::CallRequest;
-use crate::calls::router::RouteStep;
-use crate::calls::task::call_duration_max;
-use crate::cluster::state::ShardState;
-use crate::cluster::workload_state::WorkloadState;
 use crate::objects::live::closed_sockets;
 use crate::server::NodeServer;
-use crate::view::owned_shards::OwnedShards;
-use crate::view::{View, WAKE_TIMER};
 
 /// Delay before rechecking whether this node serves a shard that it owns.
 const SERVING_POLL_INTERVAL: Duration = Duration::from_millis(20);

@@ -2,6 +2,9 @@
 
 use std::sync::Arc;
 
+use shardloom::access::AuthorizedAction;
+use shardloom::cluster::state::ShardState;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::timers::{Act, Timer as ApiTimer, TimerAck, TimerChange, TimerListQuery, Timers};
 use shardloom_host::StateError;
 use shardloom_objects::key_layout::TIMERS;
@@ -11,12 +14,9 @@ use shardloom_protocol::operation::Operation;
 use shardloom_protocol::peer::{NodePage, rpc};
 use shardloom_protocol::timers::{ListedTimer, TimerAction, TimerCommand, TimersRequest};
 
-use crate::access::AuthorizedAction;
-use crate::cluster::state::ShardState;
 use crate::objects::bytes_as_text::escape;
 use crate::objects::internal_call::{self, QueuedChange};
 use crate::objects::paging;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 impl paging::PagedRow for ListedTimer {

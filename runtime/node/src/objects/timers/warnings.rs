@@ -4,15 +4,15 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use shardloom::calls::follow_up::location_set::LocationSet;
+use shardloom::cluster::peers::skip_failures;
+use shardloom::view::View;
 use shardloom_objects::timers::{DEAD_LETTER, due_until};
 use shardloom_protocol::peer::rpc;
 use shardloom_protocol::timers::TimerAlert;
 use shardloom_transport::TrafficClass;
 
-use crate::calls::follow_up::location_set::LocationSet;
-use crate::cluster::peers::skip_failures;
 use crate::server::NodeServer;
-use crate::view::View;
 
 /// Timeout for a node's reply. `status` omits nodes that do not reply in time.
 const REPLY_TIMEOUT: Duration = Duration::from_millis(500);

@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex, Weak};
 
 use bytes::Bytes;
 use futures::future::{BoxFuture, FutureExt, pending, ready};
-use shardloom::server::NodeServer;
 use shardloom_cluster::service::PeerServer;
+use shardloom_node::server::NodeServer;
 use shardloom_protocol::peer::PeerRequest;
 use shardloom_sharding::ids::NodeId;
 use shardloom_transport::Tunnel;

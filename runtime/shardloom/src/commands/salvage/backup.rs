@@ -3,7 +3,6 @@
 use std::io::Write;
 
 use shardloom::cluster::frozen::by_name;
-use shardloom::operate::backup::is_included;
 use shardloom_backup::dir::BackupDir;
 use shardloom_backup::manifest::ShardEntry;
 use shardloom_backup::sent_messages;
@@ -11,6 +10,7 @@ use shardloom_cli::progress;
 use shardloom_cluster::salvage::SalvagedNode;
 use shardloom_cluster::shards::state::salvage::SalvagedShard;
 use shardloom_control::Erasures;
+use shardloom_node::admin::backup::is_included;
 use shardloom_protocol::shard_file::{ShardFileEncoder, ShardFileHeader};
 use shardloom_sharding::ids::ShardId;
 

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::time::UNIX_EPOCH;
 
 use anyhow::ensure;
-use shardloom::operate::weigh::WeigherChoice;
 use shardloom_backup::manifest::BackupManifest;
 use shardloom_cli::damaged_components::omit_damaged;
 use shardloom_cluster::salvage::SalvagedNode;
 use shardloom_control::admin_operations::{Reshard, ReshardPhase};
 use shardloom_control::{ControlState, Erasures, Setting, workload_of_namespace};
+use shardloom_node::admin::weigh::WeigherChoice;
 use shardloom_protocol::digest::Digest;
 use shardloom_protocol::saved::SavedWorkloadState;
 

@@ -16,6 +16,12 @@ use futures::channel::mpsc;
 use futures::future::{BoxFuture, FutureExt, ready};
 use futures::stream::{FusedStream, FuturesUnordered};
 use http_body_util::BodyExt;
+use shardloom::calls::gateways::files::FileRequest;
+use shardloom::calls::gateways::{Gateway, GatewayInstance, ObjectShare};
+use shardloom::calls::overload::Scope;
+use shardloom::problem::{Code, Problem};
+use shardloom::telemetry::traces::requests::{self, RequestTracer};
+use shardloom::view::Workload;
 use shardloom_host::{
     ObjectCall, ObjectCallFailure, ObjectInvoker, OutgoingBody, OutgoingError, OutgoingHttp,
     OutgoingResponse, OutgoingTimeouts, RequestSlot, fields,
@@ -29,17 +35,11 @@ use super::deadline::Deadline;
 use super::inner::{self, SUBJECT, Subject};
 use super::invoke;
 use super::keys::{self, KEYS_PREFIX};
-use crate::calls::gateways::files::FileRequest;
-use crate::calls::gateways::{Gateway, GatewayInstance, ObjectShare};
-use crate::calls::overload::Scope;
 use crate::ingress::calls::headers::{self, TIMEOUT_MS};
 use crate::ingress::calls::live::upgrade;
 use crate::ingress::calls::{CallTarget, WrittenBy};
 use crate::ingress::paths::CALL_PREFIX;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::telemetry::traces::requests::{self, RequestTracer};
-use crate::view::Workload;
 
 /// The hostname under which a gateway reaches objects.
 const INTERNAL_HOST: &str = "shardloom.internal";

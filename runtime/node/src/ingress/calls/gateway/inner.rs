@@ -9,17 +9,16 @@ use axum::http::{HeaderMap, Method, Uri};
 use axum::response::{IntoResponse, Response};
 use futures::future::BoxFuture;
 use percent_encoding::percent_decode;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::Workload;
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::gateway::GatewayCaller;
 
 use crate::ingress::calls::live::queries;
-use crate::ingress::calls::messages;
-use crate::ingress::calls::{self, WrittenBy, headers, web};
+use crate::ingress::calls::{self, WrittenBy, headers, messages, web};
 use crate::ingress::hosts::RoutedByHost;
 use crate::ingress::paths::{CALL_PREFIX, SEND_PREFIX, SENT_PREFIX, WEB_PREFIX};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::Workload;
 
 /// Names the user for whom a gateway acts. A fetch of a visitor's URL lacks it, and so reaches no object.
 pub(super) const SUBJECT: &str = "shardloom-subject";

@@ -6,17 +6,17 @@ use axum::body::Body;
 use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderName, HeaderValue};
 use axum::response::Response;
+use shardloom::calls::outcome::CallResponse;
+use shardloom::calls::overload::Scope;
+use shardloom::config::limits::Limits;
+use shardloom::problem::{Code, Problem};
 use shardloom_host::{ObjectCall, ObjectCallFailure, fields};
 use shardloom_protocol::gateway::GatewayCaller;
 use shardloom_protocol::operation::Operation;
 use tokio::time::Instant;
 
-use crate::calls::outcome::CallResponse;
-use crate::calls::overload::Scope;
-use crate::config::limits::Limits;
 use crate::ingress::calls::live::queries;
 use crate::ingress::calls::{self, CallTarget, DEFAULT_TYPE};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// Returns the size of the parts of a call that an HTTP request would have in its head.

@@ -8,18 +8,18 @@ use axum::http::Method;
 use axum::http::request::Parts;
 use axum::response::{IntoResponse, Response};
 use serde::{Deserialize, Serialize};
+use shardloom::access::{Identity, RunRequest, Trigger, check_access};
+use shardloom::calls::lookup::lookup_workload;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::objects::{ObjectListQuery, Objects};
 use shardloom_protocol::credentials::Credentials;
 use shardloom_protocol::gateway::GatewayCaller;
 use tokio::time::Instant;
 
-use crate::access::{Identity, RunRequest, Trigger, check_access};
-use crate::calls::lookup::lookup_workload;
 use crate::ingress::admin_request::parse_query;
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::ingress::calls::workload_name;
 use crate::objects::inspect;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 pub(super) const KEYS_PREFIX: &str = "/v1/keys/";

@@ -21,20 +21,20 @@ use axum::extract::{Request, State};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode, header};
 use axum::response::Response;
+use shardloom::calls::gateways::files::FileRequest;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::{View, Workload};
 use shardloom_protocol::call::{Executed, HttpTarget};
 use tokio::time::Instant;
 
-use super::headers::OriginWideHeaders;
+use super::headers::{self, OriginWideHeaders};
 use super::live::{feed, upgrade};
 use super::web::{self, WebRoute, component_response};
-use super::{CallTarget, admit, conformance, headers, record_metrics, respond};
-use crate::calls::gateways::files::FileRequest;
+use super::{CallTarget, admit, conformance, record_metrics, respond};
 use crate::ingress::auth::CATCH_UP_TIMEOUT;
 use crate::ingress::forwarded;
 use crate::ingress::hosts::normalize_host;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::{View, Workload};
 
 /// `ANY /w/{workload}/...`: serves a gateway here, and passes any other component's request to [`web`].
 pub(crate) async fn serve(State(server): State<Arc<NodeServer>>, request: Request) -> Response {

@@ -4,6 +4,16 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
+use shardloom::calls::in_flight::InFlightPermit;
+use shardloom::calls::outcome::{self, CallLocation, CallOutcome, CallResponse, Waiter};
+use shardloom::calls::records::CallRecorder;
+use shardloom::calls::records::failures::{FailureReport, request_failure};
+use shardloom::calls::records::method_counts::MethodIndex;
+use shardloom::calls::records::version_counts::{CallTracker, SERVER_ERROR_STATUS_MIN, is_version_error};
+use shardloom::calls::task::failure_report::{describe_failure, format_diagnostics, log_hint};
+use shardloom::calls::task::streamed::StreamMonitor;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::Workload;
 use shardloom_api::logs::Failure;
 use shardloom_host::{
     BodyPart, BodySink, CallError, ErrorTail, Reply, Responder, ResponseStreamError, TimeoutKind,
@@ -14,17 +24,7 @@ use tokio::sync::mpsc::error::TrySendError;
 use tokio::sync::{OwnedSemaphorePermit, mpsc, oneshot};
 
 use super::egress::Egress;
-use crate::calls::in_flight::InFlightPermit;
-use crate::calls::outcome::{self, CallLocation, CallOutcome, CallResponse, Waiter};
-use crate::calls::records::CallRecorder;
-use crate::calls::records::failures::{FailureReport, request_failure};
-use crate::calls::records::method_counts::MethodIndex;
-use crate::calls::records::version_counts::{CallTracker, SERVER_ERROR_STATUS_MIN, is_version_error};
-use crate::calls::task::failure_report::{describe_failure, format_diagnostics, log_hint};
-use crate::calls::task::streamed::StreamMonitor;
 use crate::ingress::calls::web::stream::{CHUNKS_MAX, RESERVED_BYTES};
-use crate::problem::{Code, Problem};
-use crate::view::Workload;
 
 /// A handler's response.
 pub(super) struct Answer {

@@ -8,6 +8,13 @@ use axum::body::Body;
 use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use futures::FutureExt;
+use shardloom::calls::gateways::{Gateway, GatewayInstance, RequestPermit};
+use shardloom::calls::in_flight::InFlightPermit;
+use shardloom::calls::outcome::CallResponse;
+use shardloom::calls::records::load_meter::Usage;
+use shardloom::calls::task::warm_instance::to_host_request;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::Workload;
 use shardloom_host::{CallError, GatewayRequest, Reply, Request, TimeoutKind, meter_cpu};
 use shardloom_protocol::call::{Executed, GuestRequest};
 use shardloom_threads::{run_on_call_threads, time_poll};
@@ -17,16 +24,9 @@ use super::deadline::Deadline;
 use super::egress::{Egress, InnerCalls};
 use super::reply::{Answer, ReplyChannel, failure_report};
 use super::upload::{self, RequestBody, Upload};
-use crate::calls::gateways::{Gateway, GatewayInstance, RequestPermit};
-use crate::calls::in_flight::InFlightPermit;
-use crate::calls::outcome::CallResponse;
-use crate::calls::records::load_meter::Usage;
-use crate::calls::task::warm_instance::to_host_request;
 use crate::ingress::calls::web::stream::response_body;
 use crate::ingress::calls::{self, CallTarget, Fields, grpc};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::Workload;
 
 /// The number of inner calls that may finish in their connection's task before the handler gets a task of
 /// its own, and other connections get a turn.

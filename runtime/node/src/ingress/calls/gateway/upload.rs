@@ -11,17 +11,17 @@ use axum::http::{HeaderMap, header};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, BodyStream, StreamBody};
+use shardloom::calls::in_flight::InFlightPermit;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::Workload;
 use shardloom_host::{BUFFERED_REQUEST_BYTES_MAX, IncomingBody};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout;
 
 use super::deadline::Deadline;
-use crate::calls::in_flight::InFlightPermit;
 use crate::ingress::calls::web::stream::{RESERVED_BYTES, request_body};
 use crate::ingress::calls::{self, Fields};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::Workload;
 
 /// A body of unknown length counts as complete if it ends within this time. Most follow their head at once.
 const PROBE_WAIT: Duration = Duration::from_millis(10);

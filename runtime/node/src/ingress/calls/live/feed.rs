@@ -10,17 +10,17 @@ use axum::body::Body;
 use axum::http::{HeaderMap, HeaderValue, StatusCode, header};
 use axum::response::Response;
 use futures::stream::{self, StreamExt};
+use shardloom::calls::in_flight::InFlightShare;
+use shardloom::calls::outcome::CallResponse;
+use shardloom::problem::{Code, Problem};
 use shardloom_objects::feed::STATE;
 use shardloom_protocol::live::FeedEvent;
 use tokio::time::Instant;
 
 use super::event_encoder::EventEncoder;
 use super::subscription::{ClientCursor, StoredRequest, Subscription, SubscriptionUpdate, is_transient};
-use crate::calls::in_flight::InFlightShare;
-use crate::calls::outcome::CallResponse;
 use crate::ingress::calls::respond;
 use crate::ingress::connection::takeover::SubscriberResponse;
-use crate::problem::{Code, Problem};
 
 const EVENT_STREAM: &str = "text/event-stream";
 /// The header that carries the client's last cursor.

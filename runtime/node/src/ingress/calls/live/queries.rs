@@ -9,6 +9,8 @@ use axum::extract::{RawQuery, Request, State};
 use axum::http::{HeaderMap, HeaderValue, Method, header};
 use axum::response::{IntoResponse, Response};
 use futures::StreamExt;
+use shardloom::calls::outcome::CallResponse;
+use shardloom::problem::{Code, Problem};
 use shardloom_api::objects::AskQuery;
 use shardloom_objects::queries;
 use shardloom_protocol::live::QuerySource;
@@ -17,14 +19,12 @@ use tokio::time::Instant;
 
 use super::subscription::StoredRequest;
 use super::{feed, upgrade};
-use crate::calls::outcome::CallResponse;
 use crate::ingress::admin_request::{PathParam, parse_query, read_body};
 use crate::ingress::auth::Authorized;
 use crate::ingress::calls::{CallTarget, DEFAULT_TYPE, respond};
 use crate::ingress::paths::CALL_PREFIX;
 use crate::objects::inspect::object_scoped_workload;
 use crate::objects::live::all_objects;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 
 /// Handles a client's query, or opens a feed or WebSocket.

@@ -13,6 +13,9 @@ use axum::http::{HeaderMap, HeaderValue, header};
 use bytes::Bytes;
 use futures::stream::{self, Stream};
 use serde::Deserialize;
+use shardloom::calls::outcome::{CallResponse, failure_problem};
+use shardloom::problem::{Code, Problem};
+use shardloom::view::SubscriptionBasis;
 use shardloom_api::calendar::now_unix_ms;
 use shardloom_api::calls::IDEMPOTENCY_HEADER;
 use shardloom_objects::feed::check_feed_key;
@@ -26,15 +29,12 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Sleep, sleep, sleep_until};
 use tokio_util::sync::WaitForCancellationFutureOwned;
 
-use crate::calls::outcome::{CallResponse, failure_problem};
 use crate::ingress::auth::bearer;
 use crate::ingress::calls::{CallTarget, execute};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
 use crate::server::subscriber_limits::{MessageBudget, SubscriberPermit};
 use crate::server::subscriptions::Feed;
 use crate::server::wait_list::FeedWaiter;
-use crate::view::SubscriptionBasis;
 
 /// Maximum time for which a reply authorizes a subscription. Catches subscribers that missed a recheck.
 const AUTHORIZATION_TTL_MAX: Duration = Duration::from_secs(600);

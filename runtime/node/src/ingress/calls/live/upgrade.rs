@@ -7,6 +7,8 @@ use axum::extract::Request;
 use axum::http::{HeaderMap, HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Response};
 use futures::FutureExt;
+use shardloom::problem::{Code, Problem};
+use shardloom::view::Workload;
 use shardloom_protocol::call::GuestReply;
 use shardloom_protocol::gateway::GatewayCaller;
 use tokio::time::Instant;
@@ -19,9 +21,7 @@ use crate::ingress::connection::takeover::{SubscriberResponse, Takeover};
 use crate::ingress::cross_origin::matches_origin;
 use crate::ingress::forwarded::ForwardingInfo;
 use crate::ingress::hosts::authority_of;
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::Workload;
 
 /// The subprotocol that a client offers alongside its token, so that the server has one to select.
 const SUBPROTOCOL: &str = "shardloom";

@@ -4,12 +4,12 @@ use std::borrow::Cow;
 
 use axum::http::{HeaderMap, header};
 use cookie::Cookie;
+use shardloom::calls::idempotency;
+use shardloom::problem::{Code, Problem};
 use shardloom_protocol::key_from::KeyFrom;
 
 use super::session;
-use crate::calls::idempotency;
 use crate::ingress::calls::percent_decode;
-use crate::problem::{Code, Problem};
 
 /// Returns the key of a request. `path` is the part after the workload's name, including the leading slash.
 ///

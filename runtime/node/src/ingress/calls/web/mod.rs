@@ -13,6 +13,10 @@ use axum::http::{HeaderName, HeaderValue, Method, StatusCode, Version, header};
 use axum::response::{IntoResponse, Redirect, Response};
 use futures::StreamExt;
 use http_body_util::{BodyStream, StreamBody};
+use shardloom::calls::lookup::not_deployed;
+use shardloom::calls::outcome::CallResponse;
+use shardloom::problem::{Code, NodeResponseMarker, Problem};
+use shardloom::view::{View, Workload};
 use shardloom_protocol::call::HttpTarget;
 use shardloom_protocol::key_from::KeyFrom;
 use shardloom_protocol::live::FEED_HEADER;
@@ -22,15 +26,11 @@ use tokio::time::Instant;
 use super::live::subscription::StoredRequest;
 use super::live::{feed, upgrade};
 use super::{CallTarget, check_key, conformance, respond, workload_name};
-use crate::calls::lookup::not_deployed;
-use crate::calls::outcome::CallResponse;
 use crate::ingress::calls;
 use crate::ingress::forwarded::{self, ForwardingInfo};
 use crate::ingress::hosts::RoutedByHost;
 use crate::ingress::paths::WEB_PREFIX;
-use crate::problem::{Code, NodeResponseMarker, Problem};
 use crate::server::NodeServer;
-use crate::view::{View, Workload};
 
 /// The destination of a request.
 pub(super) struct WebRoute {

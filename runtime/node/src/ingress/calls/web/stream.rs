@@ -12,21 +12,21 @@ use bytes::Bytes;
 use futures::{StreamExt, stream};
 use http_body_util::{BodyExt, StreamBody};
 use hyper::body::Frame;
+use shardloom::admission::KeyPermit;
+use shardloom::calls::idempotency;
+use shardloom::calls::in_flight::InFlightPermit;
+use shardloom::calls::outcome::CallResponse;
+use shardloom::calls::request::{CallRequest, StreamedBodies};
+use shardloom::problem::{Code, Problem};
+use shardloom::view::{View, Workload};
 use shardloom_host::{BodyError, BodyPart, BodyStreams, IncomingBody};
 use shardloom_protocol::call::GuestRequest;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use crate::admission::KeyPermit;
-use crate::calls::idempotency;
-use crate::calls::in_flight::InFlightPermit;
-use crate::calls::outcome::CallResponse;
-use crate::calls::request::{CallRequest, StreamedBodies};
 use crate::ingress::auth::bearer;
 use crate::ingress::calls::{self, AdmittedCall, CallTarget, content_length, grpc, headers};
-use crate::problem::{Code, Problem};
 use crate::server::NodeServer;
-use crate::view::{View, Workload};
 
 /// Bytes that a streamed call counts against the in-flight limit: the amount of both bodies that a connection
 /// and a guest buffer at once.
@@ -137,7 +137,7 @@ pub(crate) fn response_body(
 mod tests {
 
     use super::*;
-    use crate::calls::in_flight::InFlightLimiter;
+    use shardloom::calls::in_flight::InFlightLimiter;
 
     #[tokio::test]
     async fn unfinished_response_fails_and_releases_reservation() {

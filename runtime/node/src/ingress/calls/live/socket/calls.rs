@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use shardloom::calls::outcome::failure_problem;
+use shardloom::problem::{Code, Problem};
 use shardloom_objects::feed::RETENTION_MS;
 use shardloom_objects::sockets::when_closed;
 use shardloom_protocol::call::{Executed, GuestReply};
@@ -15,10 +17,8 @@ use tokio::time::{Instant, sleep};
 use tokio_util::sync::CancellationToken;
 
 use super::message::{CloseReason, Message, error_reply, hook_failure};
-use crate::calls::outcome::failure_problem;
 use crate::ingress::calls::live::subscription::{StoredRequest, Subscription};
 use crate::ingress::calls::{interrupt, record_metrics};
-use crate::problem::{Code, Problem};
 use crate::server::subscriber_limits::MessageReservation;
 use crate::server::subscriptions::Feed;
 

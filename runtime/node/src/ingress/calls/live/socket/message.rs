@@ -3,13 +3,13 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use shardloom::calls::in_flight::InFlightShare;
+use shardloom::problem::{Code, Problem};
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::live::{CloseFrame, FRAME_HEADER, FeedEvent};
 use tokio_tungstenite::tungstenite::protocol::frame::coding::CloseCode;
 
-use crate::calls::in_flight::InFlightShare;
 use crate::ingress::calls::live::subscription::SubscriptionEnd;
-use crate::problem::{Code, Problem};
 
 /// The values of [`FRAME_HEADER`].
 const TEXT: &str = "text";
