@@ -1,0 +1,47 @@
+// Jobs that continue after their call: timers, messages and workflows. Their baseline makes as many plain writes.
+
+import { Client } from "../../../../sdk/client-javascript/client.js";
+import { call, repeat, WORKLOAD } from "./http.js";
+
+/** Starts a job, and waits for the update that ends it. */
+async function finish(query, start, isDone) {
+  const updates = query.subscribe();
+  await updates.next();
+  await start();
+  for await (const { data } of updates) if (isDone(data)) return;
+}
+
+/** @returns {import("./main.js").Case} */
+function withWrites(name, count, run) {
+  return {
+    name,
+    baseline: "one write each",
+    prepare: async ({ origin, key, scale }) => ({
+      ours: () => run(new Client([origin]), key, count * scale),
+      theirs: () => repeat(count * scale, (index) => call(origin, `${key}-plain`, "put", index)),
+    }),
+  };
+}
+
+const object = (method) => (client, key, count) => {
+  const stub = client.object(WORKLOAD, key);
+  return finish(stub.get, () => stub[method](count), (data) => data === true);
+};
+
+const workflow = (shape) => (client, key, count) => {
+  const run = client.object("shapes", key);
+  const start = async () => {
+    await run.start(shape, count);
+    if (shape === "signals") await repeat(count, () => run.signal("next"));
+  };
+  return finish(run.status, start, (status) => status?.status === "completed");
+};
+
+export const cases = [
+  withWrites("Timers: a chain (300)", 300, object("tick")),
+  withWrites("Messages: out and back (90 objects)", 90, object("gather")),
+  withWrites("Workflow: steps in sequence (100)", 100, workflow("sequence")),
+  withWrites("Workflow: steps in Promise.all (100)", 100, workflow("parallel")),
+  withWrites("Workflow: pairs of steps in Promise.all (100)", 100, workflow("pipelines")),
+  withWrites("Workflow: signals (100)", 100, workflow("signals")),
+];
