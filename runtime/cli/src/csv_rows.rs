@@ -48,7 +48,7 @@ pub(crate) fn read_with_blanks(text: &str) -> anyhow::Result<impl Iterator<Item 
 
 /// Counts the cells of each row without storing them.
 fn check_widths(text: &str, delimiter: u8) -> anyhow::Result<()> {
-    if text.bytes().filter(|byte| *byte == delimiter).count() < ROW_CELLS_MAX {
+    if text.bytes().filter(|byte| *byte == delimiter).nth(ROW_CELLS_MAX - 1).is_none() {
         return Ok(());
     }
     let mut reader = csv_core::ReaderBuilder::new().delimiter(delimiter).build();
@@ -128,19 +128,27 @@ pub(crate) fn count_lines(text: &str) -> usize {
 }
 
 fn count_line_breaks(text: &str) -> usize {
-    text.matches(['\r', '\n']).count() - text.matches("\r\n").count()
+    let count = |wanted: u8| text.bytes().filter(|byte| *byte == wanted).count();
+    match count(b'\r') {
+        0 => count(b'\n'),
+        returns => returns + count(b'\n') - text.matches("\r\n").count(),
+    }
 }
 
 /// Returns which cells are quoted, or `None` for a stray quote, with which the parser would merge rows
 /// silently.
-fn find_quoted(mut source: &str, cells: &StringRecord) -> Option<Vec<bool>> {
+fn find_quoted<'a>(mut source: &'a str, cells: &StringRecord) -> Option<Vec<bool>> {
     let check = |cell: &str| {
-        let quoted = source.starts_with('"').then(|| format!("\"{}\"", cell.replace('"', "\"\"")));
-        if quoted.as_ref().is_some_and(|quoted| !source.starts_with(quoted)) {
-            return None;
-        }
-        source = source.get(quoted.as_ref().map_or(cell.len(), String::len) + 1..).unwrap_or_default();
-        Some(quoted.is_some())
+        let is_quoted = source.starts_with('"');
+        let rest = if is_quoted {
+            // Each quote of the cell is doubled, so every part between two of them has its own pair.
+            let strip = |rest: &'a str, part| rest.strip_prefix('"')?.strip_prefix(part)?.strip_prefix('"');
+            cell.split('"').try_fold(source, strip)?
+        } else {
+            source.get(cell.len()..).unwrap_or_default()
+        };
+        source = rest.get(1..).unwrap_or_default();
+        Some(is_quoted)
     };
     cells.iter().map(check).collect()
 }

@@ -48,6 +48,9 @@ impl CsvFile {
 
 fn without_escapes(row: CsvRow) -> CsvRow {
     let cells = row.cells.iter().zip(&row.is_quoted);
+    if !cells.clone().any(|(cell, is_quoted)| *is_quoted && unescape(cell) != cell) {
+        return row;
+    }
     CsvRow {
         cells: cells.map(|(cell, is_quoted)| if *is_quoted { unescape(cell) } else { cell }).collect(),
         ..row

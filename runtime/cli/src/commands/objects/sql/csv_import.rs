@@ -1,5 +1,7 @@
 //! Inserts the rows of a CSV file into a table. A cell becomes a number only if that loses nothing.
 
+use std::collections::HashMap;
+
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
 use shardloom_host::sql::{SqlValue, Statement, quote_identifier};
@@ -9,16 +11,32 @@ use super::csv_numbers::{
     self, REAL_DIGITS_MAX, has_leading_zero, is_plain_number, is_shortest_real, significant_digits,
 };
 use super::local_copy::LocalCopy;
+use crate::csv_rows::CsvRow;
 
-const READ_COLUMN: &str =
-    r#"SELECT lower(type), "notnull" FROM pragma_table_info(?) WHERE name = ? COLLATE NOCASE"#;
+const READ_COLUMNS: &str = r#"SELECT name, lower(type), "notnull" FROM pragma_table_info(?)"#;
+/// The most cells in a statement that inserts several rows. Its cost per cell falls no further beyond this.
+const BATCH_CELLS_MAX: usize = 1000;
+/// A longer row is inserted alone, so that an error about its size names its line.
+const BATCHED_ROW_BYTES_MAX: usize = 16 << 10;
+
+/// The values that a column's declared type asks for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ColumnKind {
+    Text,
+    Untyped,
+    Real,
+    Integral,
+    /// A type such as `DATE`, which holds text too. SQLite still converts text that is a number.
+    Mixed,
+}
 
 /// A column of the table.
 struct Column<'a> {
     name: &'a str,
-    /// In lowercase.
-    declared_type: String,
+    kind: ColumnKind,
     is_nullable: bool,
+    /// Whether `--number-column` names it.
+    has_numbers: bool,
 }
 
 /// The flags of `--import` for a CSV file.
@@ -58,7 +76,8 @@ pub(super) fn insert(
         bail!("the column {name:?} is not in the header");
     }
     let has_numbers = |index: usize| flags.number_column.contains(&file.columns[index]);
-    if run(&format!("PRAGMA table_info({target})"), Vec::new())?.rows.is_empty() && !flags.append {
+    let is_new = run(&format!("PRAGMA table_info({target})"), Vec::new())?.rows.is_empty() && !flags.append;
+    if is_new {
         let mut definitions = Vec::new();
         for (index, name) in names.iter().enumerate() {
             let column_type = if flags.text_column.contains(&file.columns[index]) {
@@ -77,93 +96,106 @@ pub(super) fn insert(
         flags.append || !has_rows,
         "the table {table:?} already has rows: pass --append, or another --table"
     );
+    let mut declared = HashMap::new();
+    for row in run(READ_COLUMNS, vec![SqlValue::Text(table.to_owned())])?.rows {
+        if let [SqlValue::Text(name), SqlValue::Text(declared_type), not_null] = &row[..] {
+            let is_nullable = *not_null == SqlValue::Integer(0);
+            declared.insert(name.to_ascii_lowercase(), (ColumnKind::of(declared_type), is_nullable));
+        }
+    }
     let mut columns = Vec::new();
     for (index, name) in file.columns.iter().enumerate() {
-        let description =
-            run(READ_COLUMN, vec![SqlValue::Text(table.to_owned()), SqlValue::Text(name.clone())])?
-                .rows
-                .concat();
-        let Ok([SqlValue::Text(declared_type), not_null]) = <[SqlValue; 2]>::try_from(description) else {
+        let Some(&(kind, is_nullable)) = declared.get(&name.to_ascii_lowercase()) else {
             bail!("the header names the column {name:?}, which the table {table:?} does not have");
         };
-        let column = Column { name, declared_type, is_nullable: not_null == SqlValue::Integer(0) };
-        if !column.is_text() && !column.is_untyped() && !has_numbers(index) {
+        if !matches!(kind, ColumnKind::Text | ColumnKind::Untyped) && !has_numbers(index) {
             csv_numbers::check_unambiguous(file, index)?;
         }
-        columns.push(column);
+        columns.push(Column { name, kind, is_nullable, has_numbers: has_numbers(index) });
     }
-    let statement =
-        format!("INSERT INTO {target} ({}) VALUES ({})", names.join(", "), vec!["?"; names.len()].join(", "));
-    for row in &file.rows {
-        let to_value = |(index, column): (usize, &Column<'_>)| {
-            column.to_value(&row.cells[index], row.is_quoted[index] && !has_numbers(index))
-        };
-        let values: anyhow::Result<_> = columns.iter().enumerate().map(to_value).collect();
-        let result = values
-            .and_then(|values| run(&statement, values))
-            .with_context(|| format!("line {}", row.line))?;
+
+    // An existing table may have constraints and triggers, whose errors must name one line.
+    let batch_rows = if is_new { (BATCH_CELLS_MAX / columns.len()).max(1) } else { 1 };
+    let is_short = |row: &CsvRow| row.cells.as_slice().len() <= BATCHED_ROW_BYTES_MAX;
+    let runs = file.rows.chunk_by(|one, next| is_short(one) && is_short(next));
+    let start = format!("INSERT INTO {target} ({}) VALUES ", names.join(", "));
+    let parameters = format!("({})", vec!["?"; names.len()].join(", "));
+    for rows in runs.flat_map(|rows| rows.chunks(batch_rows)) {
+        let line = rows[0].line;
+        let statement = start.clone() + &vec![parameters.as_str(); rows.len()].join(", ");
+        let result = run(&statement, to_values(rows, &columns)?).with_context(|| format!("line {line}"))?;
         ensure!(
-            result.changes == 1,
-            "line {}: the table ignores this row, as it would a duplicate",
-            row.line
+            result.changes == rows.len() as u64,
+            "line {line}: the table ignores this row, as it would a duplicate"
         );
     }
     run("COMMIT", Vec::new()).map(drop)
 }
 
+fn to_values(rows: &[CsvRow], columns: &[Column<'_>]) -> anyhow::Result<Vec<SqlValue>> {
+    let mut values = Vec::with_capacity(rows.len() * columns.len());
+    for row in rows {
+        for ((cell, is_quoted), column) in row.cells.iter().zip(&row.is_quoted).zip(columns) {
+            let value = column.to_value(cell, *is_quoted && !column.has_numbers);
+            values.push(value.with_context(|| format!("line {}", row.line))?);
+        }
+    }
+    Ok(values)
+}
+
+impl ColumnKind {
+    /// `declared_type` must be in lowercase.
+    fn of(declared_type: &str) -> ColumnKind {
+        let has = |parts: &[&str]| parts.iter().any(|part| declared_type.contains(part));
+        match declared_type {
+            "" | "any" => ColumnKind::Untyped,
+            _ if has(&["char", "clob", "text", "blob"]) && !has(&["int"]) => ColumnKind::Text,
+            _ if has(&["real", "floa", "doub"]) => ColumnKind::Real,
+            _ if has(&["int", "dec", "bool"]) => ColumnKind::Integral,
+            _ => ColumnKind::Mixed,
+        }
+    }
+}
+
+/// Parses an integer in the form in which it would be printed.
+fn parse_integer(cell: &str) -> Option<i64> {
+    cell.parse().ok().filter(|_| !cell.starts_with('+') && cell != "-0" && !has_leading_zero(cell))
+}
+
 impl Column<'_> {
-    fn has_type(&self, parts: &[&str]) -> bool {
-        parts.iter().any(|part| self.declared_type.contains(part))
-    }
-
-    fn is_text(&self) -> bool {
-        self.has_type(&["char", "clob", "text", "blob"]) && !self.has_type(&["int"])
-    }
-
-    fn is_untyped(&self) -> bool {
-        matches!(&*self.declared_type, "" | "any")
-    }
-
     /// Fails if the column's affinity would drop a plus sign, leading zeros or digits.
     fn to_value(&self, cell: &str, is_quoted: bool) -> anyhow::Result<SqlValue> {
-        let text = SqlValue::Text(cell.to_owned());
-        if is_quoted && (self.is_text() || self.is_untyped()) {
-            return Ok(text);
+        let text = || SqlValue::Text(cell.to_owned());
+        let is_real = self.kind == ColumnKind::Real;
+        match self.kind {
+            ColumnKind::Text | ColumnKind::Untyped if is_quoted => return Ok(text()),
+            _ if cell.is_empty() && self.is_nullable => return Ok(SqlValue::Null),
+            ColumnKind::Text => return Ok(text()),
+            ColumnKind::Untyped => return Ok(parse_integer(cell).map_or_else(text, SqlValue::Integer)),
+            _ => {}
         }
-        if cell.is_empty() && self.is_nullable {
-            return Ok(SqlValue::Null);
-        }
-        if self.is_untyped() {
-            return Ok(cell
-                .parse::<i64>()
-                .ok()
-                .filter(|number| number.to_string() == cell)
-                .map_or(text, SqlValue::Integer));
-        }
-        if self.is_text() {
-            return Ok(text);
-        }
-        let is_real = self.has_type(&["real", "floa", "doub"]);
         let number = cell.trim();
+        if let Some(integer) = parse_integer(number).filter(|_| !is_real) {
+            return Ok(SqlValue::Integer(integer));
+        }
         let Ok(real) = number.parse::<f64>() else {
             ensure!(
-                !is_real && !self.has_type(&["int", "dec", "bool"]),
+                self.kind == ColumnKind::Mixed,
                 "the column {:?} is numeric, but {cell:?} is not a plain number",
                 self.name
             );
-            return Ok(text);
+            return Ok(text());
         };
-        let is_exported_real = is_shortest_real(number) || format!("{real:?}") == number;
-        let is_exact = significant_digits(number) <= REAL_DIGITS_MAX
-            || real.to_string() == number
-            || is_exported_real
-            || !is_real && number.parse::<i64>().is_ok();
+        let is_shortest = is_shortest_real(number);
+        let is_exported_real = is_shortest || format!("{real:?}") == number;
+        let is_exact =
+            significant_digits(number) <= REAL_DIGITS_MAX || is_exported_real || real.to_string() == number;
         ensure!(
             is_exact && !has_leading_zero(number) && (is_plain_number(number) || is_exported_real),
             "the numeric column {:?} would change {cell:?}: use a TEXT column",
             self.name
         );
         // SQLite's conversion of text can be off in the last digit.
-        Ok(if is_shortest_real(number) { SqlValue::Real(real) } else { text })
+        Ok(if is_shortest { SqlValue::Real(real) } else { text() })
     }
 }
