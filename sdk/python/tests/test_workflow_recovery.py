@@ -12,6 +12,7 @@ from shardloom_testing import Refused, world
 from shardloom_testing_objects import Objects
 
 from shardloom_guest import Conflict, call, internal, place, query
+from shardloom_guest.classes.dispatch import PROMOTED_HEADER
 from shardloom_guest.workflow import StepError, Workflow
 # isort: on
 
@@ -270,6 +271,34 @@ class CombinedSteps(Base):
         run = deploy(script, resident=True)
         run.signal("go")
         self.assertEqual((end(run), len(replays)), (20, 2))
+
+    def test_promoted_run_continues_until_its_journal_changes(self):
+        async def script(self, step):
+            replays.append(1)
+            try:
+                for _ in range(40):
+                    await step.do("add", lambda: 1)
+                await asyncio.gather(*(step.do("add", lambda: 1) for _ in range(40)))
+                await step.wait_for("first")
+                await step.wait_for("second")
+            finally:
+                closed.append(1)
+
+        def dispatch(objects, request):
+            request.headers = [*request.headers, *promotion]
+            reply = objects._dispatcher(request)
+            promotion.extend(header for header in reply.headers if header[0] == PROMOTED_HEADER)
+            return reply
+
+        replays, closed, promotion = [], [], []
+        with patch.object(Objects, "_dispatch", dispatch):
+            run = deploy(script)
+            world.advance(0)
+            run.signal("first")
+            world.advance(0)
+            self.assertEqual((len(replays), len(closed), run.status()["step"]["name"]), (18, 17, "second"))
+            run.cancel()
+            self.assertEqual((len(replays), len(closed)), (18, 18))
 
 
 class Calls(Base):

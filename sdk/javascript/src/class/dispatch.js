@@ -8,7 +8,7 @@ import { Failed, Invalid } from "../failure.js";
 import { TIMEOUTS_HEADER, WAKE, checkFields } from "./definition.js";
 import { frameContent, parseArguments, stringify } from "./encoding.js";
 import { Background, socketsOf } from "./features.js";
-import { Invocation } from "./invocation.js";
+import { Invocation, PROMOTED_HEADER } from "./invocation.js";
 import { watchFields } from "./lost-fields.js";
 import { Session } from "./session.js";
 import { CALL_METHOD, answerStepCall } from "./step-call.js";
@@ -290,7 +290,9 @@ export function handlerFor(definition) {
   function succeed(session, reply) {
     session.flush();
     const outcome = session.invocation?.outcome;
-    if (session.invocation?.isResident && !session.isStale) resident = session;
+    if (session.isStale) resident = undefined;
+    else if (session.invocation?.isResident) resident = session;
+    else if (session.invocation?.wantsPromotion) reply = { ...reply, headers: [...reply.headers, [PROMOTED_HEADER, "true"]] };
     session.invocation = undefined;
     // The node copies the memory before the next call, and restores it if that call fails.
     if (session.background?.hasTimeouts) reply = { ...reply, headers: [...reply.headers, [TIMEOUTS_HEADER, "checkpoint"]] };

@@ -2,6 +2,8 @@
 
 import { Invalid } from "../failure.js";
 
+export const PROMOTED_HEADER = "shardloom-promoted";
+
 export class Invocation {
   /** The value of `shardloom-from`, or empty for a client's call. */
   from = "";
@@ -12,7 +14,12 @@ export class Invocation {
   /** The value of `shardloom-params`. */
   search = "";
   isQuery = false;
+  /** Whether the call uses the object that the instance has kept, and keeps it again. */
   isResident = false;
+  /** Whether the node keeps this instance for a workflow's run. Only its turns share an object. */
+  isPromoted = false;
+  /** Whether the reply asks for that. */
+  wantsPromotion = false;
   /** Whether the node restores the instance's memory if the call fails. */
   hasCheckpoint = false;
   /** Whether the method is unknown or `authorize` has denied the caller, so that no method has run. */
@@ -41,7 +48,9 @@ export class Invocation {
       else if (name === "shardloom-resident") this.isResident = header[1] === "true";
       else if (name === "shardloom-checkpoint") this.hasCheckpoint = header[1] === "true";
       else if (name === "shardloom-interrupt") this.isInterruptCheck = header[1] === "check";
+      else if (name === PROMOTED_HEADER) this.isPromoted = true;
     }
+    if (this.isPromoted) this.isResident = request.method === "$turn" || request.method === "$compensate";
   }
 
   /** @param {string} name */

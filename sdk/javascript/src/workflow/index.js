@@ -80,7 +80,7 @@ export class Workflow extends Durable {
   }
 
   #isInTurn = false;
-  /** @type {Replay | undefined} A resident object continues it in the next turn. */
+  /** @type {Replay | undefined} A resident or promoted object continues it in the next turn. */
   #replay;
 
   /** @returns {Statics} */

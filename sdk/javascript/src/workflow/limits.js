@@ -17,6 +17,7 @@ export const SIGNAL_GRACE_MS = 1000;
 export const CALL_TIMEOUT_MS_DEFAULT = 10 * 60_000;
 
 export const STEPS_MAX = 1000;
+export const REPLAYED_STEPS_MAX = 16;
 export const WAITS_PER_TURN_MAX = 100;
 export const STARTS_PER_TURN_MAX = 100;
 export const NAME_CHARACTERS_MAX = 128;

@@ -5,6 +5,7 @@ import { context } from "../context.js";
 import { StepError } from "./errors.js";
 import * as journal from "./journal.js";
 import { STEPS_MAX } from "./limits.js";
+import { PendingSteps } from "./pending-steps.js";
 import { onRaceEnd } from "./races.js";
 
 /** @typedef {import("./journal.js").StepRecord} StepRecord */
@@ -50,8 +51,7 @@ export class Replay {
   rows = journal.readSteps();
   /** The rows that the journal check requires, and that the code has not reached. */
   unreached = new Set(this.rows.filter(mustBeReached));
-  /** @type {Map<StepRequest, { resolve(value: unknown): void, reject(error: unknown): void }>} In the order in which they started. */
-  pending = new Map();
+  pending = new PendingSteps();
   /** @type {Set<StepRequest>} The steps whose promises the code has not used. */
   unawaited = new Set();
   /** @type {StepRequest[]} */
@@ -92,7 +92,7 @@ export class Replay {
       await whenIdle();
       if (this.stall !== undefined || this.end !== undefined) return;
       let next;
-      for (const request of this.pending.keys()) {
+      for (const request of this.pending.active()) {
         if (hasResult(request.row) && (next === undefined || (request.row?.order ?? -1) < (next.row?.order ?? -1))) next = request;
       }
       if (next !== undefined) this.#deliver(next);
@@ -133,7 +133,7 @@ export class Replay {
   step(definition) {
     const request = this.#match(definition);
     if (request === undefined) return never();
-    const promise = new Promise((resolve, reject) => this.pending.set(request, { resolve, reject }));
+    const promise = this.pending.add(request);
     let readers = 0;
     if (request.kind === "wait") onRaceEnd(promise, () => --readers === 0 && this.pending.has(request) && this.#unread.add(request));
     this.unawaited.add(request);
@@ -188,7 +188,7 @@ export class Replay {
       this.stop(`the journal has ${labelOf(row)} where this version calls ${labelOf(definition)}: give the step a new name, or deploy the version that ran it`, "diverged");
     } else if (row === undefined && ++this.#stepCount > STEPS_MAX) {
       this.stop(`${labelOf(definition)} exceeds the limit of ${STEPS_MAX} steps in a run: do more work in each step, or continue in a run with another key`);
-    } else if (kind === "wait" && [...this.pending.keys(), ...this.#unread].some((other) => other.kind === kind && other.name === name)) {
+    } else if (kind === "wait" && [...this.pending.active(), ...this.#unread].some((other) => other.kind === kind && other.name === name)) {
       this.stop(`two steps wait for the signal "${name}". A wait that loses a race still takes the next signal: keep its promise, or use its timeout option`);
     } else {
       if (row !== undefined) this.unreached.delete(row);
@@ -200,8 +200,7 @@ export class Replay {
 
   /** @param {StepRequest} request */
   #deliver(request) {
-    const [promise, row] = [this.pending.get(request), /** @type {StepRecord} */ (request.row)];
-    this.pending.delete(request);
+    const [promise, row] = [this.pending.take(request), /** @type {StepRecord} */ (request.row)];
     if (row.timedOut) this.#unread.delete(request);
     if (row.status === "completed") promise?.resolve(journal.readOutput(row.index));
     else promise?.reject(new StepError(row));

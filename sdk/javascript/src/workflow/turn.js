@@ -8,7 +8,7 @@ import { Attempt, stallStep } from "./attempt.js";
 import { sendCall } from "./calls.js";
 import { StepError, errorText, isRejection, logFailure } from "./errors.js";
 import * as journal from "./journal.js";
-import { SIGNAL_GRACE_MS, STARTS_PER_TURN_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
+import { REPLAYED_STEPS_MAX, SIGNAL_GRACE_MS, STARTS_PER_TURN_MAX, WAITS_PER_TURN_MAX, encodeValue } from "./limits.js";
 import { labelOf } from "./replay.js";
 import * as signals from "./signals.js";
 
@@ -68,6 +68,7 @@ export class Turn {
     }
     this.#session.guard = undefined;
     this.#session.isStale = !("until" in outcome);
+    this.#session.current().wantsPromotion = !this.#session.isStale && this.#replay.rows.length > REPLAYED_STEPS_MAX;
     return this.#store(outcome, retention);
   }
 
@@ -78,8 +79,8 @@ export class Turn {
     // A mistake with a value that escaped from a body does not recur in a replay.
     if (this.#run.stall?.code === "mistake" && this.#run.version === place().version) return { stall: this.#run.stall };
     if (replay.end !== undefined) return "error" in replay.end ? this.#endWithError(replay.end.error) : this.#endWithResult(replay.end.result);
-    const pending = [...replay.pending.keys()];
-    const problem = this.#findMissingAwait(pending) ?? this.#findStalledStep(pending) ?? this.#checkJournal();
+    const pending = replay.pending.active();
+    const problem = this.#findMissingAwait() ?? this.#findStalledStep(pending) ?? this.#checkJournal();
     if (problem !== undefined) return problem;
 
     this.#storeMarkers();
@@ -134,7 +135,7 @@ export class Turn {
    * @returns {Outcome}
    */
   #endWithResult(result) {
-    const pending = [...this.#replay.pending.keys()];
+    const pending = this.#replay.pending.all();
     const [forgotten] = [...this.#replay.unawaited, ...pending.filter(needsStart)];
     if (forgotten !== undefined) return stall("mistake", `run returned without awaiting ${labelOf(forgotten)}: ${AWAIT_ADVICE}`);
     let json;
@@ -148,13 +149,11 @@ export class Turn {
     return this.#checkJournal() ?? { result: json };
   }
 
-  /**
-   * Stalls if the code awaits a step while it ignores an earlier one, such as the wait for an approval.
-   *
-   * @param {StepRequest[]} pending
-   */
-  #findMissingAwait(pending) {
+  /** Stalls if the code awaits a step while it ignores an earlier one, such as the wait for an approval. */
+  #findMissingAwait() {
     const { unawaited } = this.#replay;
+    if (unawaited.size === 0) return undefined;
+    const pending = this.#replay.pending.all();
     const ignored = pending.find((step) => unawaited.has(step));
     const later = ignored && pending.slice(pending.indexOf(ignored)).find((step) => !unawaited.has(step));
     return later && stall("mistake", `${labelOf(later)} started without awaiting ${labelOf(ignored)}: ${AWAIT_ADVICE}`);
@@ -297,7 +296,7 @@ export class Turn {
 
   /** Delays the timeouts that have passed during a body, because a timely signal may be queued behind this turn. */
   #extendWaits() {
-    for (const { row } of this.#replay.pending.keys()) {
+    for (const { row } of this.#replay.pending.active()) {
       if (row?.kind !== "wait" || row.extended || (row.wakeAt ?? Infinity) > Date.now()) continue;
       this.#write(Object.assign(row, { wakeAt: Date.now() + SIGNAL_GRACE_MS, extended: true }));
     }

@@ -40,6 +40,12 @@ class Context:
         self.typed_keys: set[str] = set()
         #: Whether the fields may differ from the state, so that a resident instance must be dropped.
         self.is_stale = False
+        #: Whether the instance is kept for later calls.
+        self.is_resident = False
+        #: Whether the reply asks the node to keep the component's instance for a workflow's run.
+        self.wants_promotion = False
+        #: Ends the suspended code of a kept instance.
+        self.close: Callable[[], None] | None = None
         #: The coroutines of the exposed methods that the call has invoked.
         self.coroutines: list[CoroutineType[Any, Any, Any]] = []
         #: The `socket.data` values that the call has read, with their stored JSON, by socket ID.

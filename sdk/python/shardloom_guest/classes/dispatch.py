@@ -24,6 +24,9 @@ from .unawaited import check_awaited, watch_coroutines
 INTERRUPT_HEADER = "shardloom-interrupt"
 OUTCOME_HEADER = "shardloom-outcome"
 RESIDENT_HEADER = "shardloom-resident"
+PROMOTED_HEADER = "shardloom-promoted"
+#: The calls that share a Python object on a promoted instance.
+_TURN_METHODS = ("$turn", "$compensate")
 
 
 class _Denied(Failed):
@@ -122,11 +125,14 @@ class Dispatcher:
             context.request = None
 
     def _write(self, request: Request, run: Callable[[Durable], Reply]) -> Reply:
+        is_promoted = request.header(PROMOTED_HEADER) is not None
         is_resident = request.header(RESIDENT_HEADER) == "true"
+        is_resident |= is_promoted and request.method in _TURN_METHODS
         # The instance is kept again only if the call succeeds or is denied.
         instance = previous = self.residents.pop(request.key, None) if is_resident else None
         context = self._new_context(request) if instance is None else context_of(instance)
         context.begin(request)
+        context.is_resident = is_resident
         # Replay gives the fields of a workflow their values again.
         is_workflow = self.definition.cls._shardloom_reserved_prefix is not None
         is_watched = not is_workflow and not self.definition.settings.get("resident")
@@ -144,6 +150,10 @@ class Dispatcher:
                 check_copies(context)
             if context.outcome:
                 reply = Reply(reply.body, [*reply.headers, (OUTCOME_HEADER, context.outcome)])
+            if context.wants_promotion and not is_resident:
+                reply = Reply(reply.body, [*reply.headers, (PROMOTED_HEADER, "true")])
+            if is_promoted and context.is_stale:
+                self._drop(request.key)
         except _Denied:
             if previous is not None:
                 self.residents[request.key] = previous
@@ -153,6 +163,11 @@ class Dispatcher:
         if is_resident and not context.is_stale:
             self.residents[request.key] = instance
         return reply
+
+    def _drop(self, key: str) -> None:
+        instance = self.residents.pop(key, None)
+        if instance is not None and (close := context_of(instance).close):
+            close()
 
     def _new_context(self, request: Request) -> Context:
         return Context(request.key, self.definition.cls._shardloom_reserved_prefix)

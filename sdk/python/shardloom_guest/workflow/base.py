@@ -11,7 +11,6 @@ from typing import Any, ClassVar, Literal, ParamSpec, Protocol, cast
 from .. import state, timers
 from ..classes.codec import decode, encode
 from ..classes.context import context_of
-from ..classes.dispatch import RESIDENT_HEADER
 from ..classes.durable import Durable
 from ..classes.duration import Duration, duration_ms
 from ..classes.events import Event
@@ -25,7 +24,7 @@ from . import signals as pending_signals
 from .calls import receive_reply
 from .errors import VALUE_BYTES_MAX
 from .journal import COMPENSATE_METHOD, INPUT, STATUS_EVENT, TIMER, TURN_METHOD, Journal, now_ms
-from .replay import STEPS_MAX, Replay
+from .replay import REPLAYED_STEPS_MAX, STEPS_MAX, Replay
 from .resume import resume
 from .rows import RunStatus
 from .step import Step, check_name
@@ -223,7 +222,9 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         can_continue = False
         try:
             reason = Turn(context, replay, signature.write_result).execute()
-            can_continue = not context.is_stale and bool(context.current("a turn").header(RESIDENT_HEADER))
+            can_continue = not context.is_stale and context.is_resident
+            context.wants_promotion = not context.is_stale and len(replay.journal.steps) > REPLAYED_STEPS_MAX
+            context.close = self._shardloom_drop_replay
             return reason
         finally:
             if not can_continue:

@@ -11,11 +11,14 @@ from typing import Any
 
 from .errors import StepError, describe
 from .journal import Journal
+from .pending_steps import PendingSteps
 from .rows import Stall, StepKind, StepStatus
 from .tasks import close_loop, new_loop, run_until_idle
 
 #: Steps per run. A replay visits all of them.
 STEPS_MAX = 1000
+#: A longer run asks the node to keep its instance, which costs about as much as replaying this many steps.
+REPLAYED_STEPS_MAX = 16
 
 
 @dataclass(frozen=True)
@@ -63,8 +66,7 @@ class Replay:
         self.loop = new_loop()
         #: The rows that the journal check requires, and that the code has not reached, by index.
         self.unreached = {row["index"]: row for row in journal.steps if _must_be_reached(row)}
-        #: In the order in which they started.
-        self.pending: dict[StepRequest, asyncio.Future[None]] = {}
+        self.pending = PendingSteps()
         self.unawaited: dict[StepRequest, Coroutine[Any, Any, Any]] = {}
         self.compensations: list[StepRequest] = []
         #: The compensations and patches that have no row yet.
@@ -111,13 +113,12 @@ class Replay:
         """Runs the code until it has ended, has stalled, or awaits only unfinished steps."""
         while True:
             run_until_idle(self.loop)
-            self._forget_cancelled()
             if self.stall or self.end:
                 return
-            rows = {step: step.row for step in self.pending if step.row}
+            rows = {step: step.row for step in self.pending.active() if step.row}
             orders = {step: row.get("order", -1) for step, row in rows.items() if _has_result(row)}
             if orders:
-                self.pending.pop(min(orders, key=orders.__getitem__)).set_result(None)
+                self.pending.deliver(min(orders, key=orders.__getitem__))
             elif self.pending:
                 return
             else:
@@ -149,7 +150,7 @@ class Replay:
             # It overlapped with no other step, so it needs no pass through the loop.
             delivery.set_result(None)
         else:
-            self.pending[request] = delivery
+            self.pending.add(request, delivery)
         self._notify()
         self.unawaited[request] = self._result(request, delivery, read)
         return self.unawaited[request]
@@ -197,8 +198,7 @@ class Replay:
         self._counts[name] += 1
         request.row = row = self._stored.get((name, request.count))
         self._step_count += row is None
-        if kind == "wait":
-            self._forget_cancelled()
+        others = self.pending.active() if kind == "wait" else []
         if row and row["kind"] != kind:
             self.stop(
                 f'the step "{name}" is a {kind} in this version, but a {row["kind"]} in the journal: '
@@ -207,16 +207,13 @@ class Replay:
             )
         elif self._step_count > STEPS_MAX:
             self.stop(f"a run can have at most {STEPS_MAX} steps: continue in a new run")
-        elif kind == "wait" and any((other.kind, other.name) == (kind, name) for other in self.pending):
+        elif any((other.kind, other.name) == (kind, name) for other in others):
             self.stop(f'two steps wait for the signal "{name}": cancel the task of a wait that loses a race')
         elif row:
             self.unreached.pop(row["index"], None)
             if "skipped" in row:
                 self.reached_again.append(row)
         return not self.stall
-
-    def _forget_cancelled(self) -> None:
-        self.pending = {step: delivery for step, delivery in self.pending.items() if not delivery.cancelled()}
 
     def _notify(self) -> None:
         if not self._change.done() and not self.is_closing:

@@ -113,8 +113,8 @@ class Turn:
         if replay.end:
             result, error = replay.end
             return self._end_with_result(result) if error is None else self._end_with_error(error)
-        pending = list(replay.pending)
-        self._check_awaits(pending)
+        pending = replay.pending.active()
+        self._check_awaits()
         _check_steps(pending)
         self._check_journal()
         self._store_markers()
@@ -172,7 +172,7 @@ class Turn:
         return _End(error=error)
 
     def _end_with_result(self, result: Any) -> _End:
-        pending = self._replay.pending
+        pending = self._replay.pending.all()
         for step in [*self._replay.unawaited, *(step for step in pending if step.needs_start)]:
             raise _Stall("mistake", f'run returned before the step "{step.name}" finished: {AWAIT_ADVICE}')
         try:
@@ -184,9 +184,10 @@ class Turn:
             log.warn(f'run returned before the step "{unfinished[0]}" finished, which is cancelled')
         return _End(data)
 
-    def _check_awaits(self, pending: list[StepRequest]) -> None:
+    def _check_awaits(self) -> None:
         """Stalls if the code awaits a step while it ignores an earlier one, such as an approval."""
         unawaited = self._replay.unawaited
+        pending = self._replay.pending.all() if unawaited else []
         rest = list(dropwhile(lambda step: step not in unawaited, pending))
         if later := [step.name for step in rest if step not in unawaited]:
             raise _Stall("mistake", f'"{later[0]}" started without awaiting "{rest[0].name}": {AWAIT_ADVICE}')

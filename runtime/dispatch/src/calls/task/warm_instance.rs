@@ -46,14 +46,23 @@ pub struct WarmInstance {
     requests: Option<Arc<RequestGate>>,
     /// Set if the instance is a Durable Object's own, except while it runs a call.
     link: Option<EventLink>,
-    /// Whether the instance is a resident object's own.
-    is_resident: bool,
+    tenancy: Tenancy,
     /// Whether the guest's failures have [codes](failure_codes).
     has_failure_codes: bool,
     last_call: LastCall,
     /// The timeouts as of the last call that committed.
     timeouts: Timeouts,
     _gauge_guard: InstanceGaugeGuard,
+}
+
+/// The objects that an instance serves.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Tenancy {
+    Pooled,
+    /// It was created for one resident object.
+    Resident,
+    /// It has left the pool for one object, at the guest's request, and is then treated like a resident one.
+    Promoted,
 }
 
 /// Counts an instance in a gauge until drop.
@@ -85,9 +94,9 @@ impl WarmInstance {
         if self.has_failure_codes {
             output.result = output.result.map_err(failure_codes::decode_exception);
         }
-        let last_call = match self.is_resident {
-            true => LastCall::take_from(&mut output, &instance, self.has_failure_codes),
-            false => LastCall::Completed(Timeouts::None),
+        let last_call = match self.tenancy {
+            Tenancy::Pooled => LastCall::Completed(Timeouts::None),
+            _ => LastCall::take_from(&mut output, &instance, self.has_failure_codes),
         };
         (WarmInstance { instance, last_call, ..self }, output)
     }
@@ -134,6 +143,10 @@ impl WarmInstance {
 
 /// The header that tells a guest that its memory may cache the state of the call's object.
 const RESIDENT_HEADER: &str = "shardloom-resident";
+
+/// The header with which a timer's reply asks to keep its instance for the object. The calls on that instance
+/// then have it too.
+const PROMOTED_HEADER: &str = "shardloom-promoted";
 
 /// The header that tells a class to return an uncaught exception instead of exiting, because its memory is
 /// restored or dropped if the call fails.
@@ -198,8 +211,10 @@ impl ShardTask {
             _ => Waiter::Other,
         };
         translate_sender(&cx.run, &mut request);
-        if warm.is_resident {
-            request.headers.push((RESIDENT_HEADER.to_owned(), true.to_string()));
+        match warm.tenancy {
+            Tenancy::Pooled => {}
+            Tenancy::Resident => request.headers.push((RESIDENT_HEADER.to_owned(), true.to_string())),
+            Tenancy::Promoted => request.headers.push((PROMOTED_HEADER.to_owned(), true.to_string())),
         }
         if warm.timeouts == Timeouts::Checkpointed && warm.has_failure_codes {
             request.headers.push((CHECKPOINT_HEADER.to_owned(), true.to_string()));
@@ -234,6 +249,14 @@ impl ShardTask {
         }
         if warm.last_call.leaves_timeouts() && !cx.may_leave_timeouts() {
             return None;
+        }
+        if matches!(cx.input.operation, Operation::Timer(_))
+            && (warm.tenancy, workload.spec.state_scope) == (Tenancy::Pooled, StateScope::Object)
+            && let Ok(reply) = &result
+            && reply.headers.iter().any(|(name, _)| name == PROMOTED_HEADER)
+        {
+            self.context.residents.record_promotion();
+            warm.tenancy = Tenancy::Promoted;
         }
         let has_timed_out = matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
         let answer =
@@ -285,7 +308,7 @@ impl ShardTask {
             StateScope::Object if is_resident => {
                 self.context.residents.take(&workload.name, cx.key(), &cx.residency())
             }
-            StateScope::Object => self.borrow_instance(workload, handle),
+            StateScope::Object => self.take_promoted(cx).or_else(|| self.borrow_instance(workload, handle)),
         };
         let is_reusable =
             |warm: &WarmInstance| warm.epoch == handle.epoch && warm.revision == workload.revision();
@@ -319,7 +342,7 @@ impl ShardTask {
             revision,
             requests,
             link,
-            is_resident,
+            tenancy: if is_resident { Tenancy::Resident } else { Tenancy::Pooled },
             has_failure_codes,
             last_call: LastCall::Completed(Timeouts::None),
             timeouts: Timeouts::None,
@@ -397,6 +420,15 @@ impl ShardTask {
         })
     }
 
+    /// Takes the object's promoted instance. Every call that can write must run on it, or drop it.
+    fn take_promoted(&self, cx: &AuthorizedCall<'_>) -> Option<WarmInstance> {
+        let residents = &self.context.residents;
+        if cx.call.query.is_some() || !residents.has_had_promotions() {
+            return None;
+        }
+        residents.take(&cx.workload.name, cx.key(), &cx.residency())
+    }
+
     /// Borrows a pooled instance, which may have run for other objects on any shard.
     fn borrow_instance(&self, workload: &Workload, handle: &StateHandle) -> Option<WarmInstance> {
         let shard_epoch = ShardEpoch { shard: self.shard, epoch: handle.epoch };
@@ -411,7 +443,7 @@ impl ShardTask {
     pub(super) fn return_instance(&mut self, cx: &CallContext<'_>, position: Position) {
         let Some(warm) = self.warm.take() else { return };
         let CallContext { workload, handle, .. } = cx;
-        if warm.is_resident {
+        if warm.tenancy != Tenancy::Pooled {
             return self.return_resident(cx, warm);
         }
         let observed_state = ObservedState {

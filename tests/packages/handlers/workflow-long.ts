@@ -1,0 +1,45 @@
+// A workflow with the default settings that runs a list of actions, and adds each action's position to a sum.
+
+import { call, query } from "@shardloom/guest";
+import { type Step, Workflow } from "@shardloom/guest/workflow";
+
+type Action = "do" | "all" | "wait" | "flaky";
+
+/** The executions of `run` on this instance, by key. */
+const replays = new Map<string, number>();
+
+export default class Long extends Workflow {
+  /** Only `run` changes it, so other methods must find it empty. */
+  position?: number;
+
+  async run(step: Step, actions: Action[]) {
+    replays.set(this.key, (replays.get(this.key) ?? 0) + 1);
+    const results = [];
+    for (const [position, action] of actions.entries()) {
+      this.position = position;
+      const add = () => step.do("add", { backoff: 1 }, () => this.add(position, action === "flaky" && step.attempt === 1));
+      if (action === "wait") results.push(await step.waitFor("next"));
+      else if (action === "all") results.push(await Promise.all([add(), add().then(add), add()]));
+      else results.push(await add());
+    }
+    return { results, replays: await step.do("count", () => replays.get(this.key)) };
+  }
+
+  @call peek() {
+    return this.position ?? null;
+  }
+
+  @call forget() {
+    this.erase();
+  }
+
+  @query sum() {
+    return this.state.get<number>("sum") ?? 0;
+  }
+
+  private add(amount: number, fails: boolean) {
+    this.state.set("sum", this.sum() + amount);
+    if (fails) throw new Error("try again");
+    return amount;
+  }
+}
