@@ -5,6 +5,7 @@ import random
 import sys
 import unittest
 from contextlib import suppress
+from dataclasses import replace
 from unittest.mock import patch
 
 # isort: off
@@ -285,8 +286,7 @@ class CombinedSteps(Base):
                 closed.append(1)
 
         def dispatch(objects, request):
-            request.headers = [*request.headers, *promotion]
-            reply = objects._dispatcher(request)
+            reply = objects._dispatcher(replace(request, headers=[*request.headers, *promotion]))
             promotion.extend(header for header in reply.headers if header[0] == PROMOTED_HEADER)
             return reply
 
