@@ -21,7 +21,7 @@ import ssl
 import time
 from collections import deque
 from collections.abc import Callable, Generator, Iterable, Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, Literal, TypeVar, overload
 from urllib.parse import quote, unquote, urlencode, urlsplit
 
@@ -48,9 +48,8 @@ from shardloom_errors import (
     typed,
 )
 from shardloom_feed import Feed, NoFeed, Source, Stop, Update
-from shardloom_liveness import watch_node
+from shardloom_liveness import LongCallWatch, OwnerWatch
 from shardloom_object import EventUpdate, ObjectStub, StateUpdate, Subscription, Target, subscribe, with_options
-from shardloom_owner_watch import PROBE_TIMEOUT_S, OwnerWatch
 from shardloom_process import ProcessLocal
 from shardloom_reconnect import TemporaryError, authorized, node_offset, rejection
 from shardloom_routing import FALLBACK_S_MIN, Router, Routing, distinct_urls
@@ -344,7 +343,7 @@ class Client:
         for tries in range(1, self._tries_max + 1):
             try:
                 if needs_token:
-                    request = replace(request, headers=tokens.headers())
+                    request = request.with_headers(tokens.headers())
             except Exception as cause:
                 if doubt:
                     raise typed(token_error(cause, tries), doubt, tries, idempotency_key) from cause
@@ -359,7 +358,7 @@ class Client:
             # Another cluster does not know the idempotency key of an attempt in doubt, and would run the call again.
             if not doubt or cluster is None:
                 cluster = self._pin.id
-            pinned = replace(request, headers=with_cluster(request.headers, cluster))
+            pinned = request.with_headers(with_cluster(request.headers, cluster))
             outcome = self._nodes[at].exchange(pinned, deadline, has_timeout, tries, fail_fast)
             if isinstance(outcome, Reply):
                 address = outcome.headers.get("shardloom-node-http", "")
@@ -457,6 +456,9 @@ class _Request:
     headers: Mapping[str, str]
     body: bytes | None = None
 
+    def with_headers(self, headers: Mapping[str, str]) -> _Request:
+        return self if headers is self.headers else _Request(self.verb, self.target, headers, self.body)
+
 
 def _target(workload: str, key: str, method: str, params: Params = ()) -> str:
     pairs = _pairs(params)
@@ -499,6 +501,7 @@ class _Node:
         self.context = (ssl_context or ssl.create_default_context()) if parts.scheme == "https" else None
         self._idle: ProcessLocal[deque[http.client.HTTPConnection]] = ProcessLocal(deque)
         self._owner_watch = ProcessLocal(lambda: OwnerWatch(self._open))
+        self._long_call_watch = ProcessLocal(lambda: LongCallWatch(self._open))
 
     def exchange(
         self, request: _Request, deadline: float, has_timeout: bool, tries: int, fail_fast: bool
@@ -506,7 +509,7 @@ class _Node:
         """Tries once: a reply, or an error and the seconds that the node wants to be left alone."""
         left = deadline - time.monotonic()
         try:
-            connection = self._connect(min(left, PROBE_TIMEOUT_S) if fail_fast else left)
+            connection = self._connect(min(left, OwnerWatch.PROBE_TIMEOUT_S) if fail_fast else left)
         except OSError as error:
             # Nothing was sent, so another try is safe.
             return _unanswered("unreachable", f"{self.url}: {error}", "no"), 0.0
@@ -537,7 +540,7 @@ class _Node:
     def _watch(self, call: socket.socket, has_timeout: bool, fail_fast: bool) -> contextlib.AbstractContextManager[None]:
         if fail_fast:
             return self._owner_watch.get().watch(call)
-        return contextlib.nullcontext() if has_timeout else watch_node(self._open, call)
+        return contextlib.nullcontext() if has_timeout else self._long_call_watch.get().watch(call)
 
     def stream(self, request: _Request, silence: float, stop: Stop, tries: int) -> Generator[bytes, None, None]:
         """One connection of a feed, as `Source.read` describes it."""

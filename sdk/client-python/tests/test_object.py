@@ -54,7 +54,7 @@ class Objects(unittest.TestCase):
         self.assertEqual(sent, [False, True, False])
 
     @patch("shardloom_client.TIMEOUT_S", 2)
-    @patch("shardloom_liveness.PROBE_S", 1.1)
+    @patch.multiple("shardloom_liveness.LongCallWatch", INTERVAL_S=1.1, PROBE_TIMEOUT_S=1.1)
     def test_long_call_outlasts_the_client_timeout_and_is_still_retried(self):
         room = self.stub(HANG, ok(b"1"))
         probes = []
@@ -68,7 +68,7 @@ class Objects(unittest.TestCase):
         self.server.http.RequestHandlerClass.do_GET = answer_probe
         self.assertEqual((room.slow(), probes), (1, ["/healthz"] * 2))
 
-    @patch("shardloom_liveness.PROBE_S", 0.05)
+    @patch.multiple("shardloom_liveness.LongCallWatch", INTERVAL_S=0.05, PROBE_TIMEOUT_S=0.05)
     def test_call_leaves_a_node_that_hangs(self):
         self.stub(ok(b"1"))
         with socket.create_server(("127.0.0.1", 0)) as hung:
