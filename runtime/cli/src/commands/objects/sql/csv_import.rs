@@ -97,8 +97,10 @@ pub(super) fn insert(
         "the table {table:?} already has rows: pass --append, or another --table"
     );
     let mut declared = HashMap::new();
-    for row in run(READ_COLUMNS, vec![SqlValue::Text(table.to_owned())])?.rows {
+    let mut is_in_order = true;
+    for (index, row) in run(READ_COLUMNS, vec![SqlValue::Text(table.to_owned())])?.rows.iter().enumerate() {
         if let [SqlValue::Text(name), SqlValue::Text(declared_type), not_null] = &row[..] {
+            is_in_order &= file.columns.get(index).is_some_and(|other| other.eq_ignore_ascii_case(name));
             let is_nullable = *not_null == SqlValue::Integer(0);
             declared.insert(name.to_ascii_lowercase(), (ColumnKind::of(declared_type), is_nullable));
         }
@@ -118,11 +120,13 @@ pub(super) fn insert(
     let batch_rows = if is_new { (BATCH_CELLS_MAX / columns.len()).max(1) } else { 1 };
     let is_short = |row: &CsvRow| row.cells.as_slice().len() <= BATCHED_ROW_BYTES_MAX;
     let runs = file.rows.chunk_by(|one, next| is_short(one) && is_short(next));
-    let start = format!("INSERT INTO {target} ({}) VALUES ", names.join(", "));
-    let parameters = format!("({})", vec!["?"; names.len()].join(", "));
+    // Only a short statement is cached, and the time to prepare one grows with the square of its names.
+    let name_list = if is_in_order { String::new() } else { format!("({})", names.join(",")) };
+    let start = format!("INSERT INTO {target} {name_list} VALUES ");
+    let parameters = format!("({})", vec!["?"; names.len()].join(","));
     for rows in runs.flat_map(|rows| rows.chunks(batch_rows)) {
         let line = rows[0].line;
-        let statement = start.clone() + &vec![parameters.as_str(); rows.len()].join(", ");
+        let statement = start.clone() + &vec![parameters.as_str(); rows.len()].join(",");
         let result = run(&statement, to_values(rows, &columns)?).with_context(|| format!("line {line}"))?;
         ensure!(
             result.changes == rows.len() as u64,
