@@ -80,7 +80,13 @@ impl Operator {
         } else {
             until("the backup", RETRY_TIMEOUT, || {
                 let _ = std::fs::remove_dir_all(directory);
-                self.cli.run(&["backup", directory])
+                let result = self.cli.run(&["backup", directory]);
+                // A killed command's operation can start after the calls that would have noticed it.
+                if result.is_err() {
+                    let node = self.random.pick(&self.cli.servers).clone();
+                    self.abort_operations(&node)?;
+                }
+                result
             })?;
             self.call_all(name, "set KEY later")?;
             (&["restore", directory, "--workload", name], &["saved", "later"])
