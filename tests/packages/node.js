@@ -59,9 +59,20 @@ export class TestNode {
    * @param {string} template
    */
   async deployTemplate(name, language, template) {
+    return this.cluster.command("deploy", await this.createProject(name, language, template));
+  }
+
+  /**
+   * Returns the directory of a new project.
+   *
+   * @param {string} name
+   * @param {string} language
+   * @param {string} template
+   */
+  async createProject(name, language, template) {
     const parent = mkdtempSync(join(this.#directory, "checkout-"));
     await promisify(execFile)(BINARY, ["new", name, "--lang", language, "--template", template], { cwd: parent });
-    return this.cluster.command("deploy", join(parent, name));
+    return join(parent, name);
   }
 
   /** @param {string} path */

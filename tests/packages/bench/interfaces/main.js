@@ -28,7 +28,8 @@ import * as operator from "./operator.js";
  */
 
 const pattern = new RegExp(process.argv[2] ?? "", "i");
-const cases = [calls, background, clients, databases, operator].flatMap((area) => area.cases).filter(({ name }) => pattern.test(name));
+// A backup covers the whole cluster, so it comes before the other jobs have stored anything.
+const cases = [operator, calls, background, clients, databases].flatMap((area) => area.cases).filter(({ name }) => pattern.test(name));
 const directory = mkdtempSync(join(tmpdir(), "shardloom-interfaces-"));
 const node = await TestNode.start(1, PATIENT_DEPLOYS);
 const plain = fork(join(import.meta.dirname, "plain-server.js"), [join(directory, "plain.db")]);
@@ -56,7 +57,7 @@ try {
   await cli("deploy", component, "--name", "recorded", "--history", "1h");
   await node.deploy("shapes", "handlers/interfaces-workflow.ts", "--callers", "open");
   const run = (program, ...words) => promisify(execFile)(program, words);
-  const shared = { origin: node.url(""), token: node.cluster.token, plainOrigin, component, cli, run };
+  const shared = { node, origin: node.url(""), token: node.cluster.token, plainOrigin, component, cli, run };
 
   const columns = ["Job", "CPU ms", "At 10×", "Growth", "MiB", "At 10×", "Elapsed ms at 10×", "Baseline", "Its CPU ms at 10×", "Ratio"];
   printRow(columns);
