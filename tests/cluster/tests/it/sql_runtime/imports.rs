@@ -3,6 +3,7 @@
 use anyhow::ensure;
 use serde_json::json;
 use shardloom_harness::cluster::with_cluster;
+use shardloom_harness::random::Random;
 
 use super::{check_fails, check_past, deploy, options, write_file};
 
@@ -91,6 +92,44 @@ fn csv_cells_are_never_changed() {
         let rows =
             json!([[1, "007", "12345678901234567890", 1.5], [2, "10115", "1", null], [3, "a", null, null]]);
         check_past(cluster, "ada", &[], "SELECT * FROM people", rows)
+    });
+}
+
+/// A new table gets its rows in batches, and an existing one gets them singly, by column name.
+#[test]
+fn generated_csv_files_import_whole() {
+    with_cluster(options(1), |cluster| {
+        deploy(cluster, &[], &[])?;
+        for (seed, (width, height)) in (0..).zip([(2, 700), (7, 300), (1_200, 3)]) {
+            let mut random = Random::new(seed, 0);
+            let long = "x".repeat(20_000);
+            let mut cell = |column: usize| match (column % 2, random.below(200)) {
+                (0, number) => json!(number as i64 - 100),
+                (_, 0) => json!(long),
+                (_, number) => json!(random.pick(&["", "\"", "a,\"\"b", "\n"]).repeat(number % 3) + "c"),
+            };
+            let rows = Vec::from_iter((0..height).map(|_| Vec::from_iter((0..width).map(&mut cell))));
+            let names = Vec::from_iter((0..width).map(|column| json!(format!("c{column}"))));
+            let field = |cell: &serde_json::Value| match cell.as_str() {
+                Some(text) => format!("\"{}\"", text.replace('"', "\"\"")),
+                None => cell.to_string(),
+            };
+            let table = format!("t{seed}");
+            for is_appended in [false, true] {
+                let mut text = String::new();
+                for row in [&names].into_iter().chain(&rows) {
+                    let mut fields = Vec::from_iter(row.iter().map(field));
+                    fields.rotate_left(usize::from(is_appended));
+                    text += &(fields.join(",") + "\n");
+                }
+                let path = write_file(cluster, &format!("{table}.csv"), text)?;
+                let flags: &[&str] = if is_appended { &["--append"] } else { &[] };
+                cluster.cli(&[&["sql", "w", "ada", "--import", &path], flags].concat())?;
+            }
+            let twice = json!([&rows[..], &rows].concat());
+            check_past(cluster, "ada", &[], &format!("SELECT * FROM {table}"), twice)?;
+        }
+        Ok(())
     });
 }
 
