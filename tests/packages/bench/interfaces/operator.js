@@ -59,7 +59,7 @@ function siteDeploy(name, filesOf) {
 
 export const cases = [
   onObjects("CLI: objects --sizes", ({ cli, key }) => () => cli("objects", key, "--sizes")),
-  onObjects("CLI: backup", ({ cli, key, path }) => () => cli("backup", path("backup"))),
+  onObjects("CLI: backup", ({ cli, path }) => () => cli("backup", path("backup"))),
   onObjects("CLI: restore", async ({ cli, key, path }) => {
     await cli("backup", path("backup"));
     return () => cli("restore", path("backup"), "--workload", key, "--yes");
