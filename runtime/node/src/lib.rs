@@ -1,6 +1,6 @@
-//! The Shardloom node: the HTTP server, the admin API and the background work around the path of a call.
+//! The Shardloom node: the HTTP server, the admin API and the background tasks.
 //!
-//! Paths that start with `shardloom::` refer to the library of `shardloom-dispatch`, which has that path.
+//! Paths that start with `shardloom::` refer to the library of `shardloom-dispatch`.
 //!
 //! Each module may use only the modules below it in this table. `tests/tidy` parses the table and enforces
 //! the order.

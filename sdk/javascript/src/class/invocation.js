@@ -18,7 +18,7 @@ export class Invocation {
   isResident = false;
   /** Whether the node keeps this instance for a workflow's run. Only its turns share an object. */
   isPromoted = false;
-  /** Whether the reply asks for that. */
+  /** Whether the reply asks the node to promote this instance. */
   wantsPromotion = false;
   /** Whether the node restores the instance's memory if the call fails. */
   hasCheckpoint = false;

@@ -1,5 +1,5 @@
-// The steps that `run` awaits. Bodies run one at a time, so those that wait for their turn are set aside, and the cost of a
-// turn does not depend on their number.
+// The steps that `run` awaits. Bodies run one at a time, so the ready ones are kept in a queue, and a turn visits only
+// its head.
 
 /** @typedef {import("./replay.js").StepRequest} StepRequest */
 /** @typedef {{ resolve(value: unknown): void, reject(error: unknown): void, position: number }} Delivery */

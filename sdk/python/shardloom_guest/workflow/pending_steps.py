@@ -1,7 +1,6 @@
 """The steps that `run` awaits.
 
-Bodies run one at a time, so those that wait for their turn are set aside, and the cost of a turn does not
-depend on their number.
+Bodies run one at a time, so the ready ones are kept in a queue, and a turn visits only its head.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ class _Delivery:
 
 
 class PendingSteps:
-    """A step whose task has been cancelled is no longer pending."""
+    """Excludes the steps whose tasks are cancelled."""
 
     def __init__(self) -> None:
         #: In the order in which they started.

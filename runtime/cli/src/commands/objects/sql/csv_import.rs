@@ -14,7 +14,7 @@ use super::local_copy::LocalCopy;
 use crate::csv_rows::CsvRow;
 
 const READ_COLUMNS: &str = r#"SELECT name, lower(type), "notnull" FROM pragma_table_info(?)"#;
-/// The most cells in a statement that inserts several rows. Its cost per cell falls no further beyond this.
+/// The most cells in a statement that inserts several rows. Its text must stay short enough to be cached.
 const BATCH_CELLS_MAX: usize = 1000;
 /// A longer row is inserted alone, so that an error about its size names its line.
 const BATCHED_ROW_BYTES_MAX: usize = 16 << 10;
