@@ -15,7 +15,7 @@ use shardloom_harness::{Cluster, HttpClient};
 use shardloom_preload::{log, world};
 
 use crate::faults::sleep_up_to;
-use crate::plan::{Plan, Stream};
+use crate::plan::{Plan, Scenario, Stream};
 use crate::report::{FAULT_SOURCE, ReshardCounts};
 
 const POOLS: [&str; 2] = ["default", "other"];
@@ -25,6 +25,8 @@ const SEEDS_PERCENT: usize = 67;
 const PAUSES_MAX: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(3)];
 /// The time for which a node is cut off during a reshard. Its shards fail over within it.
 const ISOLATION: Duration = Duration::from_secs(3);
+/// The time for which messages are held around the start of a reshard. It is too short for a failover.
+const MESSAGE_DELAY: Duration = Duration::from_millis(600);
 /// The interval at which the operator looks for the start of a copy, which can take one disk sync.
 const POLL_INTERVAL: Duration = Duration::from_millis(1);
 
@@ -60,6 +62,9 @@ pub(super) fn during<T>(
             let _ = if random.percent(15) {
                 grow(&cli, &mut random)
             } else {
+                if plan.scenario == Scenario::Messages && random.percent(50) {
+                    delay_messages(first, cli.servers.len());
+                }
                 reshard(&cli, workloads, &mut usual_duration, &mut random)
             };
             sleep_up_to(&mut random, pause_max);
@@ -126,13 +131,26 @@ fn is_copying(cli: &CommandLine) -> bool {
 /// Delays all packets from and to a node.
 fn isolate(node: usize) {
     log(FAULT_SOURCE, &format!("holding the packets of node-{} for {ISOLATION:?}", node + 1));
-    let (links, until) = (&world().links, world().now.get() + ISOLATION.as_nanos() as u64);
-    for other in (0..links.len()).filter(|other| *other != node) {
-        for link in [&links[node][other], &links[other][node]] {
-            link.held_until.set(link.held_until.get().max(until));
-        }
+    for other in (0..world().links.len()).filter(|other| *other != node) {
+        hold(node, other, ISOLATION);
     }
     thread::sleep(ISOLATION);
+}
+
+/// Delays the packets between two nodes other than the coordinator. Otherwise nearly all messages arrive
+/// before a reshard has paused their workload, and it has none to wait for.
+fn delay_messages(coordinator: usize, node_count: usize) {
+    let [one, other] = [1, 2].map(|offset| (coordinator + offset) % node_count);
+    log(FAULT_SOURCE, &format!("holding the packets between node-{} and node-{}", one + 1, other + 1));
+    hold(one, other, MESSAGE_DELAY);
+    thread::sleep(MESSAGE_DELAY / 4);
+}
+
+fn hold(one: usize, other: usize, duration: Duration) {
+    let (links, until) = (&world().links, world().now.get() + duration.as_nanos() as u64);
+    for link in [&links[one][other], &links[other][one]] {
+        link.held_until.set(link.held_until.get().max(until));
+    }
 }
 
 fn abort(cli: &CommandLine) -> Result<()> {
