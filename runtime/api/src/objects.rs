@@ -154,6 +154,10 @@ pub struct StagedRestoreQuery {
     /// and idempotency records, and fails if the object has been erased.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rewind: Option<u64>,
+    /// With `rewind`, the number of a restore point. The cluster then stages the rows that have changed since
+    /// that point, so `part` must be 0. Requires format level 12.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point: Option<u64>,
     /// With `rewind`, whether to commit even if the history has no space for the replaced state.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub force: bool,

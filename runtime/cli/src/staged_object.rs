@@ -84,6 +84,9 @@ impl<'a> StagedRestore<'a> {
 
     /// Stages all rows, and returns the number of parts.
     fn upload(&self) -> anyhow::Result<u32> {
+        if matches!(self.object.mode, CommitMode::RewindTo { .. }) {
+            return Ok(0);
+        }
         let bar = progress::count("rows uploaded", self.object.row_count as u64);
         let mut parts = 0;
         let mut send_part = |rows: Vec<StateRow>| -> anyhow::Result<()> {
@@ -133,6 +136,11 @@ impl<'a> StagedRestore<'a> {
         timeout: Duration,
     ) -> anyhow::Result<StagedRestoreResult> {
         let ObjectContents { workload, key, mode, .. } = self.object;
+        let (rewind, point, force) = match mode {
+            CommitMode::Rewind { history, force } => (Some(history), None, force),
+            CommitMode::RewindTo { state, force } => (Some(state.history), Some(state.point), force),
+            _ => (None, None, false),
+        };
         let query = StagedRestoreQuery {
             key: key.to_owned(),
             restore: self.id,
@@ -147,8 +155,9 @@ impl<'a> StagedRestore<'a> {
                 _ => None,
             },
             migration: matches!(mode, CommitMode::Migration { .. }),
-            rewind: if let CommitMode::Rewind { history, .. } = mode { Some(history) } else { None },
-            force: matches!(mode, CommitMode::Rewind { force: true, .. }),
+            rewind,
+            point,
+            force,
         };
         let request =
             OutgoingRequest::for_endpoint(&STAGED_RESTORE, workload, &query).body(body).deadline(timeout);

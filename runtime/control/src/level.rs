@@ -49,6 +49,9 @@ pub const ENVIRONMENTS: FormatLevel = FormatLevel(12);
 /// The map can grow and have pools, and a workload can be resharded.
 pub const POOLS: FormatLevel = FormatLevel(12);
 
+/// An object's owner stages a rewind from its history.
+pub const OWNER_REWINDS: FormatLevel = FormatLevel(12);
+
 /// Nodes forward all operations as one kind of request.
 pub const FORWARDED_OPERATIONS: FormatLevel = FormatLevel(12);
 

@@ -1,5 +1,7 @@
 //! Updates the TTL rows and timers when values change.
 
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
 
 use crate::expiry::{
@@ -14,13 +16,13 @@ use crate::timers::{EXPIRY_TIMER_NAME, Timer, TimerName};
 pub fn with_expiry(view: &dyn StateView, writes: Vec<Write>) -> Result<Vec<Write>, StateError> {
     let (times, mut writes): (Vec<Write>, Vec<Write>) =
         writes.into_iter().partition(|write| parse_ttl_row(&write.key).is_some());
+    let times = BTreeMap::from_iter(times.iter().rev().map(|time| (&time.key, &time.value)));
     let (mut changes, mut first) = (Vec::new(), None);
     for write in &writes {
         let Some((object, key)) = split_value_row(&write.key) else { continue };
         let row = ttl_row(&write.key);
         let old_expiry = view.get(&row)?.as_deref().and_then(decode_expiry);
-        let set = times.iter().find(|time| time.key == row);
-        let now = set.and_then(|set| decode_expiry(set.value.as_deref()?));
+        let now = times.get(&row).and_then(|time| decode_expiry(time.as_deref()?));
         if let Some(old_expiry) = old_expiry {
             changes.push(Write { key: index_row(object, old_expiry, key), value: None });
         }

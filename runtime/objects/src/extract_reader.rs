@@ -35,7 +35,7 @@ pub struct ObjectExtract<'a> {
     split_rows: BTreeSet<Bytes>,
     /// Set if the backup was taken during the switch of a staged restore. The extract is then the new object.
     switch_phase: Option<RestorePhase>,
-    /// The rows that a committed patch has yet to replace.
+    /// The rows that a committed patch or rewind has yet to replace.
     patched_rows: BTreeSet<Bytes>,
     has_data: bool,
 }
@@ -89,14 +89,13 @@ impl<'a> ObjectExtract<'a> {
         {
             let prefix = parts::part_prefix(parts::id_in_manifest(value)?);
             self.add_split_value(prefix, target, parts::size_in_manifest(value)?);
-        } else if self.switch_phase == Some(RestorePhase::PatchingDatabase) {
-            self.patched_rows
-                .extend(self.staging_area.parse_row(row).map(|row| Bytes::copy_from_slice(&row)));
-        } else if self.switch_phase.is_some()
-            && self.staging_area.parse_row(row).is_some()
-            && let StagedValue::Chunked { chunk_prefix, bytes } = self.staging_area.decode(value)?
-        {
-            self.add_split_value(chunk_prefix, row, bytes);
+        } else if let Some((phase, target)) = self.switch_phase.zip(self.staging_area.parse_row(row)) {
+            if matches!(phase, RestorePhase::PatchingDatabase | RestorePhase::Rewinding) {
+                self.patched_rows.insert(Bytes::copy_from_slice(&target));
+            }
+            if let StagedValue::Chunked { chunk_prefix, bytes } = self.staging_area.decode(value)? {
+                self.add_split_value(chunk_prefix, row, bytes);
+            }
         }
         Ok(())
     }
@@ -146,7 +145,7 @@ impl<'a> ObjectExtract<'a> {
                 None if self.staging_area.parse_row(&row).is_none() => (row, value),
                 None => match self.staging_area.decode(&value)? {
                     StagedValue::Inline(value) => (row, value),
-                    StagedValue::Chunked { .. } => return Ok(()),
+                    StagedValue::Chunked { .. } | StagedValue::Removed => return Ok(()),
                 },
             };
             let Some((row, is_staged)) = self.extract_row(&row, &value) else { return Ok(()) };
@@ -194,7 +193,9 @@ impl<'a> ObjectExtract<'a> {
         let is_new = match phase {
             ClearingDatabase => !row.starts_with(&sql_pages::key_space().key(b"")),
             InstallingDatabase => true,
-            RestorePhase::PatchingDatabase => !self.patched_rows.contains(&row),
+            RestorePhase::PatchingDatabase | RestorePhase::Rewinding => {
+                !self.patched_rows.contains(parse_ttl_row(&row).unwrap_or(&row))
+            }
             _ if is_shared_row(&row) => !has_old_shared_rows,
             _ => phase == InstallingValues,
         };

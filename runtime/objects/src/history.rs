@@ -15,6 +15,7 @@
 //!
 //! Changes to one object's history must not overlap. Reading pages needs no lock.
 
+mod changes;
 mod prune;
 mod read;
 mod record;
@@ -29,6 +30,8 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::history::PointCause;
 
+pub(crate) use self::changes::ImageCursor;
+pub use self::changes::close_point;
 pub use self::prune::{PruneStep, needs_pruning, prune};
 pub use self::read::read_page;
 pub use self::record::{RecordContext, Recording, is_recorded, record, record_loss};
@@ -101,9 +104,9 @@ struct Point {
 
 /// The contents of a row.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-struct Image {
-    value: Option<Bytes>,
-    expires_at: Option<u64>,
+pub(crate) struct Image {
+    pub(crate) value: Option<Bytes>,
+    pub(crate) expires_at: Option<u64>,
 }
 
 /// Changes to history rows that must be logged together.
@@ -166,6 +169,11 @@ impl Head {
         };
         head.drop_all();
         Head { coverage: coverage.id, id: new_id, floor: coverage.floor, oldest_time: now, ..head }
+    }
+
+    /// Whether a point exists, has been dropped, or is the next one.
+    pub(crate) fn has_reached(&self, point: u64) -> bool {
+        point <= self.points.end
     }
 
     /// Returns the size of the object's history rows, including dropped points and the head.

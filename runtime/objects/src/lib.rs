@@ -20,7 +20,7 @@
 //! - [`extract`] with [`extract_reader`]: restoring one object from a backup; [`staged_restore`]: the same
 //!   for a large object; [`scope_migration`]: converting shard scope to object scope; [`in_flight`]: which
 //!   sent messages in a backup are already delivered; [`reshard`]: moving a backup's rows to other shards;
-//! - [`history`]: restore points; [`object_size`]: the size that an object's quota limits;
+//! - [`history`] with [`rewind`]: restore points; [`object_size`]: the size that an object's quota limits;
 //! - [`stored_keys`]: the keys that a new shard function must not move;
 //! - [`timer_scheduler`] with [`timer_scan`]: which timers a node runs next; [`channels`]: which channel it
 //!   delivers next; [`waits`]: why a timer or message has not run;
@@ -54,6 +54,7 @@ pub mod quota;
 mod removal;
 pub mod replies;
 pub mod reshard;
+pub mod rewind;
 pub mod rows;
 pub mod scan;
 pub mod scope_migration;

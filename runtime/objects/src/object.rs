@@ -70,6 +70,11 @@ pub fn scope_writes(scope: StateScope, object: &str, writes: Vec<Write>) -> Vec<
 /// Converts an object's row key to its key in the workload's state. Timer, erasure and socket rows already
 /// contain the object's key, outbox rows are shared by all objects, and event rows get the key later. In a
 /// TTL row, the prefix goes on the embedded value key.
+/// Returns the key under which a row of an object's extract is stored.
+pub(crate) fn stored_row(object: &str, row: &[u8]) -> Vec<u8> {
+    scoped_key(&prefix(object), row)
+}
+
 fn scoped_key(prefix: &[u8], key: &[u8]) -> Vec<u8> {
     match (key.first(), parse_ttl_row(key)) {
         (_, Some(key)) => ttl_row(&[prefix, key].concat()).into(),

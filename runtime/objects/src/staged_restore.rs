@@ -22,9 +22,10 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::protocol::rules::{AllRules, Rule, Rules};
 
 pub use self::quota::QuotaCheck;
+pub(crate) use self::quota::restored_bytes;
 pub use self::requests::{RequestContext, RequestPlan, RestoreError, handle_request, handle_timeout};
 use self::staging_area::StagingArea;
-pub(crate) use self::steps::into_batches;
+pub(crate) use self::steps::{BATCH_BYTES_MAX, BATCH_ROWS_MAX, into_batches};
 pub use self::steps::{RestoreStep, next_step};
 use crate::rows::{STAGED, STAGED_END};
 use crate::state::{StateError, StateView, Write};
@@ -56,6 +57,8 @@ pub enum RestorePhase {
     InstallingDatabase,
     /// The pages of a call's [`patch`] are being applied.
     PatchingDatabase,
+    /// The rows of a [rewind](crate::rewind) are replacing those of the same keys. Requires level 12.
+    Rewinding,
 }
 
 impl RestorePhase {
@@ -74,18 +77,18 @@ impl RestorePhase {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestoreMarker {
     /// The ID that the client chose.
-    id: u64,
+    pub(crate) id: u64,
     phase: RestorePhase,
     /// The lifetime of the marker and the staged rows after the client's last request.
     ttl_ms: u32,
     /// The number of parts that are completely staged.
-    parts: u32,
+    pub(crate) parts: u32,
     /// The size that the staged rows will have towards the quota.
     metered_bytes: u64,
     /// The size of the staged idempotency records.
     record_bytes: u64,
-    /// The row at which the phase's next step starts.
-    cursor: Bytes,
+    /// The row at which the phase's next step starts. While staging, only a rewind sets it.
+    pub(crate) cursor: Bytes,
 }
 
 impl RestoreMarker {
@@ -131,7 +134,7 @@ impl RestoreMarker {
     }
 
     /// Returns the writes of the marker and its timer, which is due at once if there are steps to run.
-    fn write_with_timer(&self, key: &str, now: u64) -> Result<Vec<Write>, StateError> {
+    pub(crate) fn write_with_timer(&self, key: &str, now: u64) -> Result<Vec<Write>, StateError> {
         let due = match self.phase {
             RestorePhase::Staging | RestorePhase::Done => now.saturating_add(self.ttl_ms.into()),
             _ => now,

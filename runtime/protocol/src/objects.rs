@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 use shardloom_sharding::ids::ShardId;
 
 use crate::call::Call;
-use crate::history::PastRequest;
+use crate::history::{PastRequest, PastState};
 use crate::migrations::MigrateCommand;
 use crate::shard_file::StateRow;
 
@@ -78,6 +78,9 @@ pub enum CommitMode {
     Rewind { history: u64, force: bool },
     /// Like `Database`, but history records it as a migration.
     Migration { stamp: u128 },
+    /// Like `Rewind`, but the owner stages the changed rows from the object's history. Requires format level
+    /// 12.
+    RewindTo { state: PastState, force: bool },
 }
 
 /// A request to read an object's rows.

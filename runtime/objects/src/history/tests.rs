@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use proptest::prelude::*;
 use shardloom_protocol::history::{Moment, PastState};
+use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::workload::StateScope;
+use shardloom_sharding::protocol::rules::AllRules;
 
 use super::*;
 use crate::expiry::ttl_row;
@@ -13,6 +15,8 @@ use crate::extract_reader::extract_all;
 use crate::key_layout::KeySpace;
 use crate::memory::MemoryState;
 use crate::object::scope_writes;
+use crate::rewind::plan_staging;
+use crate::staged_restore::{RequestContext, RestoreError, handle_request, is_switching, next_step};
 
 const KEY: &str = "ada";
 const DAY: u64 = 86_400_000;
@@ -67,7 +71,10 @@ impl Shard {
 
     /// Logs a write, or only its first `crash_after` batches of images.
     fn attempt(&mut self, writes: Vec<Write>, crash_after: Option<usize>) {
-        let writes = scope_writes(StateScope::Object, KEY, writes);
+        self.attempt_scoped(scope_writes(StateScope::Object, KEY, writes), crash_after);
+    }
+
+    fn attempt_scoped(&mut self, writes: Vec<Write>, crash_after: Option<usize>) {
         let before = self.current();
         self.log.push((self.context, before.clone()));
         let batches = match record(&self.rows, self.context, &writes).unwrap() {
@@ -121,6 +128,45 @@ impl Shard {
 
     fn list(&self) -> shardloom_protocol::history::RestorePoints {
         list(&self.rows, KEY, &self.context.coverage, self.context.now).unwrap()
+    }
+
+    /// Handles a request of a restore as one time slice, but logs at most `batches_max` batches.
+    fn request(&mut self, action: RestoreAction, batches_max: usize) -> Result<bool, RestoreError> {
+        self.apply(close_point(&self.rows, KEY)?);
+        let context = RequestContext { key: KEY, now: self.context.now, state_bytes: u64::MAX };
+        let request = RestoreRequest { id: 1, action };
+        let plan = match plan_staging(&self.rows, context, &request)? {
+            Some(plan) => plan,
+            None => handle_request(AllRules, &self.rows, context, &request)?,
+        };
+        plan.batches.into_iter().take(batches_max).for_each(|writes| self.rows.apply(writes));
+        Ok(plan.is_complete)
+    }
+
+    /// Rewinds the object, while `between` runs before each request. It returns the batches to log of that
+    /// request. Checks that a backup after any step of the switch has the result.
+    fn rewind(
+        &mut self,
+        state: PastState,
+        mut between: impl FnMut(&mut Shard) -> usize,
+    ) -> Result<(), RestoreError> {
+        self.request(RestoreAction::Begin { ttl_ms: 1_000 }, 1)?;
+        while !is_switching(&self.rows, KEY)? {
+            let batches_max = between(self);
+            let before = self.current();
+            let mode = CommitMode::RewindTo { state, force: false };
+            let is_complete = self.request(RestoreAction::Commit { parts: 0, mode }, batches_max)?;
+            assert!(is_complete || self.current() == before);
+        }
+        let expected = self.current();
+        self.context.cause = Some(PointCause::Restore);
+        self.write([]);
+        self.context.cause = None;
+        while let Some(step) = next_step(&self.rows, KEY, self.context.now)? {
+            self.attempt_scoped(step.update.writes, None);
+            assert!(self.current() == expected);
+        }
+        Ok(())
     }
 
     /// Checks that a state has no write after `time`, and all writes from more than an interval before it.
@@ -231,6 +277,77 @@ proptest! {
         shard.prune();
         prop_assert_eq!(shard.context.shard_bytes, 0);
     }
+}
+
+/// Returns one call's writes. Some values have a TTL, and some need a step of their own.
+fn call() -> impl Strategy<Value = Vec<Write>> {
+    let bytes = prop_oneof![3 => Just(0), 9 => 1..99_usize, 3 => Just(300_000)];
+    let writes = |(row, (fill, bytes, has_ttl)): (u8, (u8, usize, bool))| {
+        let write = set(row, fill, bytes);
+        let expiry = Bytes::from((200 * DAY + u64::from(fill)).to_be_bytes().to_vec());
+        let ttl = Write { key: ttl_row(&write.key), value: Some(expiry) };
+        [write].into_iter().chain((has_ttl && bytes > 0 && row % 3 == 0).then_some(ttl))
+    };
+    prop::collection::btree_map(0..9_u8, (any::<u8>(), bytes, any::<bool>()), 1..5)
+        .prop_map(move |rows| rows.into_iter().flat_map(writes).collect())
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    #[test]
+    fn rewind_gives_its_point_despite_calls_and_crashes_and_can_be_undone(
+        calls in prop::collection::vec((call(), 0..INTERVAL), 1..12),
+        mut concurrent in prop::collection::vec((call(), prop::sample::select(vec![0, 1, 99, 99])), 0..8),
+        point in any::<prop::sample::Index>(),
+    ) {
+        let mut shard = Shard::new(HISTORY_BYTES_DEFAULT);
+        for (writes, pause) in calls {
+            shard.context.now += pause;
+            shard.write(writes);
+        }
+        let point = point.get(&shard.list().points).number;
+        let state = shard.select(Moment::Point(point))?;
+        let mut replaced = Rows::new();
+        shard.rewind(state, |shard| {
+            let (writes, batches_max) = concurrent.pop().unzip();
+            writes.into_iter().for_each(|writes| shard.write(writes));
+            replaced = shard.current();
+            batches_max.unwrap_or(usize::MAX)
+        })?;
+        prop_assert!(shard.current() == shard.snapshots[&point]);
+        let undo_point = shard.list().points.last().unwrap().number;
+        prop_assert!(shard.read(Moment::Point(undo_point))? == replaced);
+    }
+}
+
+#[test]
+fn rewind_copies_only_the_changed_rows() {
+    let mut shard = Shard::new(HISTORY_BYTES_DEFAULT);
+    shard.write((0..100).map(|row| set(row, 1, 4_000)));
+    let before = shard.current();
+    shard.context.now += INTERVAL;
+    let state = shard.select(Moment::AgoMs(0)).unwrap();
+    shard.write([set(7, 2, 4_000)]);
+    let history_bytes = shard.context.shard_bytes;
+    shard.rewind(state, |_| usize::MAX).unwrap();
+    assert!(shard.current() == before);
+    assert!(shard.context.shard_bytes - history_bytes < 5_000);
+}
+
+#[test]
+fn rewind_fails_if_a_call_has_no_images() {
+    let mut shard = Shard::new(100_000);
+    shard.write([set(0, 1, 50_000)]);
+    shard.context.now += INTERVAL;
+    let state = shard.select(Moment::AgoMs(0)).unwrap();
+    shard.write([set(1, 1, 1)]);
+    let mut calls = vec![Some(set(0, 2, 1)), None];
+    let result = shard.rewind(state, |shard| {
+        calls.pop().flatten().into_iter().for_each(|write| shard.write([write]));
+        usize::MAX
+    });
+    assert_eq!(result, Err(HistoryError::Dropped.into()));
 }
 
 #[test]

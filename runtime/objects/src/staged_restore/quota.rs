@@ -78,7 +78,7 @@ impl QuotaCheck {
 }
 
 /// Returns the size of a row of an extract once it is restored. As for a call, TTLs and indexes are ignored.
-pub(super) fn restored_bytes(key: &str, row: &[u8], value_bytes: usize) -> u64 {
+pub(crate) fn restored_bytes(key: &str, row: &[u8], value_bytes: usize) -> u64 {
     let bytes = match RowKind::from_row(row) {
         Some(RowKind::Value | RowKind::BucketValue) => object::prefix(key).len() + row.len() + value_bytes,
         Some(RowKind::Reply | RowKind::Auxiliary | RowKind::MessageNumber) => 0,

@@ -85,7 +85,8 @@ impl RequestPlan {
 }
 
 /// Returns the effect of a request. Before a commit, the caller must run a [`QuotaCheck`](super::QuotaCheck).
-/// It must also check [`CommitMode::IfAbsent`], atomically with the commit's write.
+/// It must also check [`CommitMode::IfAbsent`], atomically with the commit's write. A [rewind](crate::rewind)
+/// must be staged first.
 pub fn handle_request(
     rules: impl Rules,
     view: &dyn StateView,
@@ -114,6 +115,7 @@ pub fn handle_request(
         }
         (RestoreAction::Stage { part, rows }, Some(marker)) if marker.phase == Staging => {
             check_part_count(&marker, *part)?;
+            check_not_rewind(&marker)?;
             Ok(RequestPlan { batches: stage(view, context, marker, rows)?, is_complete: true })
         }
         (RestoreAction::Stage { .. }, Some(_)) => {
@@ -125,13 +127,18 @@ pub fn handle_request(
                 return Ok(RequestPlan::complete(Vec::new()));
             }
             let phase = match *mode {
+                CommitMode::RewindTo { .. } => RestorePhase::Rewinding,
                 CommitMode::Replace | CommitMode::IfAbsent => ClearingInbox,
                 CommitMode::Rewind { .. } => RestorePhase::ClearingValues,
                 CommitMode::Database { stamp } | CommitMode::Migration { stamp } => {
                     check_database(view, key, stamp).map(|()| ClearingDatabase)?
                 }
             };
-            Ok(RequestPlan::complete(RestoreMarker { phase, ..marker }.write_with_timer(key, now)?))
+            if phase != RestorePhase::Rewinding {
+                check_not_rewind(&marker)?;
+            }
+            let marker = RestoreMarker { phase, cursor: Bytes::new(), ..marker };
+            Ok(RequestPlan::complete(marker.write_with_timer(key, now)?))
         }
         (RestoreAction::Stage { .. } | RestoreAction::Commit { .. }, None) => {
             Err(RestoreError::NotInProgress)
@@ -163,6 +170,7 @@ fn end_writes(
         return Ok(Vec::new());
     }
     marker.phase = RestorePhase::Discarding;
+    marker.cursor = Bytes::new();
     // The batch includes the first removals, because a full disk accepts only batches that free space.
     let removals = removal::next_step(view, &[StagingArea::new(key).contents()], &mut marker.cursor)?;
     Ok([removals.unwrap_or_default().writes, marker.write_with_timer(key, now)?].concat())
@@ -182,6 +190,13 @@ fn check_database(view: &dyn StateView, key: &str, stamp: u128) -> Result<(), Re
         Some(head) if head.stamp == stamp => Ok(()),
         _ => Err(RestoreError::DatabaseChanged),
     }
+}
+
+fn check_not_rewind(marker: &RestoreMarker) -> Result<(), RestoreError> {
+    if marker.cursor.is_empty() {
+        return Ok(());
+    }
+    Err(RestoreError::Invalid("the restore is a rewind to a point: repeat its commit, or end it".into()))
 }
 
 fn check_part_count(marker: &RestoreMarker, expected: u32) -> Result<(), RestoreError> {

@@ -6,6 +6,8 @@
 //! 0x0f, 0x0a, object key, 0x00, 0x01, ID, number (2 bytes)      a chunk of a large value
 //! ```
 //!
+//! In a rewind, a row can instead have the value 0x02, which removes it.
+//!
 //! A manifest has the format of those in [`parts`](crate::parts). Chunks are separate from parts so that all
 //! rows of a restore are in one range. Their ID is a hash of the row's key, so a part that is uploaded again
 //! overwrites them.
@@ -24,6 +26,7 @@ const CHUNK: u8 = 1;
 
 const INLINE: u8 = 0;
 const CHUNKED: u8 = 1;
+const REMOVED: u8 = 2;
 
 /// The key layout of one object's staging area.
 #[derive(Debug)]
@@ -40,6 +43,7 @@ pub(crate) enum StagedValue {
         chunk_prefix: Bytes,
         bytes: usize,
     },
+    Removed,
 }
 
 impl StagingArea {
@@ -99,6 +103,10 @@ impl StagingArea {
         chunks.chain([Write { key: self.row(row), value: Some(manifest.into()) }]).collect()
     }
 
+    pub(crate) fn stage_removal(&self, row: &[u8]) -> Write {
+        Write { key: self.row(row), value: Some(Bytes::from_static(&[REMOVED])) }
+    }
+
     pub(crate) fn decode(&self, stored: &Bytes) -> Result<StagedValue, StateError> {
         match stored.split_first() {
             Some((&INLINE, _)) => Ok(StagedValue::Inline(stored.slice(1..))),
@@ -106,6 +114,7 @@ impl StagingArea {
                 chunk_prefix: self.chunk_prefix(parts::id_in_manifest(manifest)?),
                 bytes: parts::size_in_manifest(manifest)?,
             }),
+            Some((&REMOVED, _)) => Ok(StagedValue::Removed),
             _ => Err(StateError::new("a staged row is corrupt")),
         }
     }
@@ -126,6 +135,7 @@ impl StagingArea {
                 }
                 Ok((value.freeze(), rows))
             }
+            StagedValue::Removed => Err(StateError::new("a staged row has no value")),
         }
     }
 

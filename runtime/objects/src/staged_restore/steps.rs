@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use shardloom_protocol::workload::StateScope;
 
-use super::staging_area::StagingArea;
+use super::staging_area::{StagedValue, StagingArea};
 use super::{RestoreMarker, RestorePhase, marker_removal};
 use crate::expiry::ttl_row;
 use crate::extract::append_messages;
@@ -19,9 +19,9 @@ use crate::{object, removal, sql_pages, timers};
 
 /// Approximate size of a batch, apart from one large value. Other calls on the shard wait for at most one
 /// batch.
-pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
+pub(crate) const BATCH_BYTES_MAX: usize = 256 << 10;
 /// Maximum rows that a batch stages or installs. A replica applies a whole batch before the next call's.
-pub(super) const BATCH_ROWS_MAX: usize = 500;
+pub(crate) const BATCH_ROWS_MAX: usize = 500;
 /// The number of times that the key of an installed value can occur in its batch, with its TTL and indexes.
 const KEY_COPIES_MAX: usize = 5;
 /// Maximum idempotency records removed per step, at 38 bytes each. Each step scans all records.
@@ -41,7 +41,7 @@ pub struct RestoreStep {
 pub fn next_step(view: &dyn StateView, key: &str, now: u64) -> Result<Option<RestoreStep>, StateError> {
     use RestorePhase::{
         ClearingDatabase, ClearingInbox, ClearingValues, Discarding, Done, InstallingDatabase,
-        InstallingInbox, InstallingValues, RestoringRecords, Staging,
+        InstallingInbox, InstallingValues, RestoringRecords, Rewinding, Staging,
     };
 
     let Some(mut marker) = RestoreMarker::read(view, key)? else { return Ok(None) };
@@ -85,7 +85,7 @@ pub fn next_step(view: &dyn StateView, key: &str, now: u64) -> Result<Option<Res
             None => (InboxUpdate::default(), InstallingDatabase),
         },
         RestorePhase::PatchingDatabase => {
-            let Some(mut writes) = install_values(view, key, &area, cursor)? else {
+            let Some(mut writes) = install_values(view, key, &area, cursor, marker.phase)? else {
                 return Ok(Some(RestoreStep { update: update_of(marker_removal(key)?), is_last: false }));
             };
             for write in &mut writes {
@@ -93,10 +93,12 @@ pub fn next_step(view: &dyn StateView, key: &str, now: u64) -> Result<Option<Res
             }
             (update_of(writes), marker.phase)
         }
-        phase @ (InstallingValues | InstallingDatabase) => match install_values(view, key, &area, cursor)? {
-            Some(writes) => (update_of(writes), phase),
-            None => (InboxUpdate::default(), Done),
-        },
+        phase @ (InstallingValues | InstallingDatabase | Rewinding) => {
+            match install_values(view, key, &area, cursor, phase)? {
+                Some(writes) => (update_of(writes), phase),
+                None => (InboxUpdate::default(), Done),
+            }
+        }
     };
     if next_phase != marker.phase {
         (marker.phase, marker.cursor) = (next_phase, Bytes::new());
@@ -167,6 +169,7 @@ fn install_values(
     key: &str,
     area: &StagingArea,
     cursor: &mut Bytes,
+    phase: RestorePhase,
 ) -> Result<Option<Vec<Write>>, StateError> {
     let range = area.contents();
     let page = view.scan((&range.start).max(cursor), Some(&range.end), BATCH_ROWS_MAX, BATCH_BYTES_MAX)?;
@@ -180,7 +183,15 @@ fn install_values(
         };
         if let Some(row) = area.parse_row(&staged_row).filter(is_installed) {
             let ttl = view.get(&area.row(&ttl_row(&row)))?.map(|stored| (ttl_row(&row), stored));
+            if phase == RestorePhase::Rewinding {
+                // History copies the replaced value with this batch.
+                bytes += view.get(&object::stored_row(key, &row))?.map_or(0, |value| value.len());
+            }
             for (row, stored) in ttl.into_iter().chain([(row, stored)]) {
+                if matches!(area.decode(&stored)?, StagedValue::Removed) {
+                    installed.push(Write { key: row, value: None });
+                    continue;
+                }
                 let (value, chunks) = area.load(view, &stored)?;
                 bytes += value.len();
                 removals.extend(chunks.into_iter().chain([area.row(&row)]).map(|row| (row, None)));

@@ -12,8 +12,8 @@ use shardloom_objects::history::{
     self, Coverage, HISTORY_BYTES_DEFAULT, HistoryError, OBJECT_SHARE_DIVISOR, RecordContext, is_recorded,
 };
 use shardloom_objects::parts::total_bytes;
-use shardloom_objects::staged_restore::patch;
-use shardloom_objects::{StateError, StateView, Write, object_size};
+use shardloom_objects::staged_restore::{RestoreError, patch};
+use shardloom_objects::{StateError, StateView, Write, object_size, rewind};
 use shardloom_protocol::call::{Executed, GuestReply};
 use shardloom_protocol::history::{Moment, PastPage, PastRequest, PastState, PointCause, RestorePoints};
 use shardloom_protocol::objects::{CommitMode, RestoreAction};
@@ -140,19 +140,35 @@ impl CallContext<'_> {
         self.workload.spec.limits.history_bytes.unwrap_or(HISTORY_BYTES_DEFAULT)
     }
 
-    /// Returns the reason why a rewind must not commit, if there is one.
-    pub(super) async fn check_rewind(&self, history: u64, force: bool) -> Result<Option<String>, StateError> {
-        let view = &*self.handle.view;
-        if let Err(error) = history::check_state(view, self.key(), PastState { history, point: u64::MAX }) {
-            return Ok(Some(error.to_string()));
-        }
+    /// Fails if a commit is a rewind whose history is gone, or that could not be undone.
+    pub(super) async fn check_rewind(&self, mode: CommitMode) -> Result<(), RestoreError> {
+        let (view, key) = (&*self.handle.view, self.key());
+        let (bytes, force) = match mode {
+            CommitMode::Rewind { history, force } => {
+                history::check_state(view, key, PastState { history, point: u64::MAX })?;
+                (object_size::measure(view, key)?, force)
+            }
+            CommitMode::RewindTo { force, .. } => (rewind::replaced_bytes(view, key)?, force),
+            _ => return Ok(()),
+        };
         let limit = self.history_bytes_max();
         let free_bytes = limit.saturating_sub(view.history_bytes().await?.load(Ordering::Relaxed));
-        let bytes = object_size::measure(view, self.key())?;
-        Ok((!force && bytes > free_bytes.min(limit / OBJECT_SHARE_DIVISOR)).then(|| format!(
-                "the rewind could not be undone, because the object's {bytes} bytes do not fit in its history. The \
-                 object is unchanged: raise history_bytes ({limit}), or pass --force"
+        if force || bytes <= free_bytes.min(limit / OBJECT_SHARE_DIVISOR) {
+            return Ok(());
+        }
+        Err(RestoreError::Rewind(format!(
+            "the rewind could not be undone, because the {bytes} bytes that it replaces do not fit in the object's \
+             history. The object is unchanged: raise history_bytes ({limit}), or pass --force"
         )))
+    }
+
+    /// Makes the object's next write start a point, unless a switch needs the newest one.
+    pub(super) async fn close_restore_point(&self) -> Result<(), ShardWriteError> {
+        let _lock = self.handle.history.lock(self.key()).await;
+        if self.handle.is_switching(self.key())? {
+            return Ok(());
+        }
+        self.handle.write_history(history::close_point(&*self.handle.view, self.key())?).await
     }
 
     pub(super) async fn list_restore_points(&self) -> CallCompletion {

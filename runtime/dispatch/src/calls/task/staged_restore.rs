@@ -5,6 +5,7 @@ use std::time::{Duration, Instant};
 use shardloom_host::{StateView, Write};
 use shardloom_objects::erasure::has_live_data;
 use shardloom_objects::feed::FeedChange;
+use shardloom_objects::rewind::plan_staging;
 use shardloom_objects::staged_restore::{
     QuotaCheck, RequestContext, RestoreError, RestoreMarker, handle_request, handle_timeout, next_step,
 };
@@ -84,8 +85,14 @@ impl AuthorizedCall<'_> {
         // Count before the first part, when there is little to scan.
         self.handle.count_quota_exempt().await.map_err(RestoreError::State)?;
         self.handle.record_restore().map_err(RestoreError::State)?;
-        let is_commit = matches!(request.action, RestoreAction::Commit { .. });
-        if is_commit {
+        let mode = match request.action {
+            RestoreAction::Commit { mode, .. } => Some(mode),
+            _ => None,
+        };
+        if matches!(mode, Some(CommitMode::RewindTo { .. })) {
+            self.close_restore_point().await?;
+        }
+        if mode.is_some() {
             self.handle.recount_if_near_quota(self.workload).await;
             let mut check = QuotaCheck::new(view, context, request).map_err(RestoreError::State)?;
             while !check.advance(view)? {
@@ -94,7 +101,12 @@ impl AuthorizedCall<'_> {
         }
         let mut log_effect = LogEffect::Unchanged;
         loop {
-            let plan = handle_request(AllRules, view, context, request)?;
+            let plan = match plan_staging(view, context, request)? {
+                Some(plan) => plan,
+                None => handle_request(AllRules, view, context, request)?,
+            };
+            let commit = mode.filter(|_| plan.is_complete);
+            let is_commit = commit.is_some();
             for writes in plan.batches {
                 self.wait_for_commit(self.handle.state.last_write_position()).await?;
                 // Only a commit changes the object, so only a commit counts as executed.
@@ -102,15 +114,10 @@ impl AuthorizedCall<'_> {
                 if is_commit {
                     changes.history = HistoryMode::Commit;
                 }
-                if let RestoreAction::Commit { mode: CommitMode::Rewind { history, force }, .. } =
-                    request.action
-                    && let Some(reason) =
-                        self.check_rewind(history, force).await.map_err(RestoreError::State)?
-                {
-                    return Err(RestoreError::Rewind(reason).into());
+                if let Some(mode) = commit {
+                    self.check_rewind(mode).await?;
                 }
-                let if_absent =
-                    matches!(request.action, RestoreAction::Commit { mode: CommitMode::IfAbsent, .. });
+                let if_absent = commit == Some(CommitMode::IfAbsent);
                 if if_absent {
                     // Checked under the lock, because messages arrive outside the object's queue.
                     changes.shared = Some(Box::new(|view, _| match has_live_data(view, context.key)? {

@@ -7,8 +7,10 @@ use shardloom::access::AuthorizedAction;
 use shardloom::cluster::state::check_large_rows;
 use shardloom::problem::{Code, Problem};
 use shardloom_api::objects::{StagedRestoreQuery, StagedRestoreResult, StagedRestoreStep};
+use shardloom_control::level::OWNER_REWINDS;
 use shardloom_objects::extract::is_shared_row;
 use shardloom_protocol::batch::ROW_BYTES_MAX;
+use shardloom_protocol::history::PastState;
 use shardloom_protocol::objects::{CommitMode, RestoreAction, RestoreRequest};
 use shardloom_protocol::operation::Operation;
 use shardloom_protocol::shard_file::StateRow;
@@ -36,6 +38,10 @@ pub async fn run_request(
     let is_large = |row: &StateRow| is_shared_row(&row.key) && row.value.len() > ROW_BYTES_MAX;
     check_large_rows(server.cluster.view().format_level, || rows.iter().any(is_large))
         .map_err(|reason| Problem::new(Code::BodyTooLarge, reason))?;
+    if query.point.is_some() && server.cluster.view().format_level < OWNER_REWINDS {
+        let detail = format!("point requires format {OWNER_REWINDS}: upgrade all nodes first");
+        return Err(Problem::new(Code::Refused, detail));
+    }
     let action = to_action(&query, rows).map_err(|reason| Problem::new(Code::BadRequest, reason))?;
     let (key, operation) =
         (&query.key, Operation::Restore(Arc::new(RestoreRequest { id: query.restore, action })));
@@ -73,11 +79,18 @@ fn to_action(query: &StagedRestoreQuery, rows: Vec<StateRow>) -> Result<RestoreA
             )),
         },
         StagedRestoreStep::Commit => {
+            let force = query.force;
             let mode = match (&query.database_stamp, query.if_absent) {
-                (None, false) => query.rewind.map_or(CommitMode::Replace, |history| CommitMode::Rewind {
-                    history,
-                    force: query.force,
-                }),
+                _ if query.point.is_some() && query.rewind.is_none() => {
+                    return Err("point requires rewind".into());
+                }
+                (None, false) => match (query.rewind, query.point) {
+                    (Some(history), Some(point)) => {
+                        CommitMode::RewindTo { state: PastState { history, point }, force }
+                    }
+                    (Some(history), None) => CommitMode::Rewind { history, force },
+                    (None, _) => CommitMode::Replace,
+                },
                 _ if query.rewind.is_some() => {
                     return Err("rewind cannot be combined with another condition".into());
                 }

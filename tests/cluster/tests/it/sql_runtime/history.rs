@@ -227,6 +227,33 @@ fn history_outlasts_its_object_but_not_an_erasure() {
 }
 
 #[test]
+fn rewind_under_load_needs_history_only_for_changed_rows() {
+    with_cluster(options(3), |cluster| {
+        deploy(cluster, &[TABLE], &["--history=1h", "--limit=history_bytes=8000000"])?;
+        // The object is larger than its share of the history.
+        run(cluster, "ada", json!([insert_pages(1_000)]))?;
+        let edit = cli_json(cluster, &["sql", "w", "ada", "--write", "DELETE FROM t WHERE id <= 100"])?;
+        let calls = AtomicU64::new(0);
+        let client = |(), stop: &std::sync::atomic::AtomicBool| {
+            while !stop.load(Ordering::Relaxed) {
+                let steps = json!([
+                    "UPDATE t SET data = randomblob(50) WHERE id = (SELECT 200 + abs(random() % 50))"
+                ]);
+                call(cluster, "ada", "run", steps)?.ensure_ok()?;
+                calls.fetch_add(1, Ordering::Relaxed);
+            }
+            Ok(())
+        };
+        run_clients_during([()], client, || {
+            wait_for_more_calls(&calls, 10, READY_TIMEOUT)?;
+            restore(cluster, &["--point", &edit["restore_point"].to_string()])
+        })?;
+        let check = "SELECT count(*), (SELECT * FROM pragma_integrity_check) FROM t";
+        check_rows(cluster, "ada", "run", check, json!([[1000, "ok"]]))
+    });
+}
+
+#[test]
 fn dropped_table_of_40_mb_can_be_read() {
     with_cluster(options(1), |cluster| {
         deploy(cluster, &[TABLE], &["--history=1h"])?;

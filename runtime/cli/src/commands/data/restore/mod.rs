@@ -155,7 +155,8 @@ impl Restore {
                 return rewind::rewind(
                     global,
                     &client,
-                    &self.past.read(global, workload, key)?,
+                    &self.past,
+                    (workload, key),
                     self.force,
                     PromptMode::detect(self.yes),
                 );

@@ -11,8 +11,9 @@ use shardloom_api::history::{PAST, PastQuery};
 use shardloom_api::status::STATUS;
 use shardloom_backup::files::RowSink;
 use shardloom_objects::expiry::{decode_expiry, parse_ttl_row, ttl_row};
+use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::{StateView, object};
-use shardloom_protocol::history::{Moment, PastPage, PastRequest};
+use shardloom_protocol::history::{Moment, PastPage, PastRequest, PastState};
 use shardloom_protocol::shard_file::StateRow;
 
 use super::saved_object;
@@ -52,10 +53,18 @@ pub(crate) struct PastObject<'a> {
     pub(crate) workload: &'a str,
     pub(crate) key: &'a str,
     pub(crate) unix_ms: u64,
-    /// The ID of the object's history, unless the state is from a backup.
-    pub(crate) history: Option<u64>,
+    /// The state's place in the object's history, unless it is from a backup.
+    pub(crate) history: Option<PastState>,
     /// The rows of the extract, under the object's prefix.
     pub(crate) file: Arc<RowFile>,
+}
+
+/// The rows to download from an object's history.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum RowSelection {
+    All,
+    /// The timers, and enough other rows to tell whether there were any.
+    Timers,
 }
 
 fn parse_moment(text: &str) -> Result<Moment, String> {
@@ -95,6 +104,16 @@ impl PastFlags {
         workload: &'a str,
         key: &'a str,
     ) -> anyhow::Result<PastObject<'a>> {
+        self.read_selection(global, workload, key, RowSelection::All)
+    }
+
+    pub(super) fn read_selection<'a>(
+        &self,
+        global: &Global,
+        workload: &'a str,
+        key: &'a str,
+        selection: RowSelection,
+    ) -> anyhow::Result<PastObject<'a>> {
         let mut file = RowFile::create()?;
         let prefix = object::prefix(key);
         let mut store = |row: StateRow| file.insert([&prefix[..], &row.key].concat().into(), &row.value);
@@ -123,7 +142,7 @@ impl PastFlags {
             let moment = self.moment().context("pass --at, --before-version, --point or --backup")?;
             let client = global.client()?;
             let spinner = progress::spinner("reading the object's history");
-            let result = download(&client, workload, key, moment, &mut store);
+            let result = download(&client, workload, key, moment, selection, &mut store);
             spinner.finish_and_clear();
             let (unix_ms, history) = result.map_err(explain)?;
             if file.keys(&[], None).next().is_none() {
@@ -145,14 +164,15 @@ impl PastFlags {
     }
 }
 
-/// Returns the state's time, and the ID of the history.
+/// Returns the state's time, and its place in the history.
 fn download(
     client: &Client,
     workload: &str,
     key: &str,
     moment: Moment,
+    selection: RowSelection,
     sink: &mut RowSink<'_>,
-) -> anyhow::Result<(u64, u64)> {
+) -> anyhow::Result<(u64, PastState)> {
     let is_transient = |error: &anyhow::Error| {
         may_succeed_later(error) && !matches!(error.downcast_ref(), Some(ClientError::Unreachable { .. }))
     };
@@ -164,8 +184,12 @@ fn download(
             Ok(postcard::from_bytes(&client.send(outgoing.deadline(LONG_TIMEOUT))?.body)?)
         })?;
         unix_ms = page.unix_ms.unwrap_or(unix_ms);
+        let skips_values = selection == RowSelection::Timers && !page.rows.is_empty();
         page.rows.into_iter().try_for_each(|(key, value)| sink(StateRow { key, value }))?;
-        let Some(start) = page.next else { return Ok((unix_ms, page.state.history)) };
+        let Some(mut start) = page.next else { return Ok((unix_ms, page.state)) };
+        if skips_values {
+            start = start.max(Bytes::from_static(&[TIMERS]));
+        }
         request = PastRequest::Next(page.state, start);
     }
 }

@@ -3,13 +3,15 @@
 use anyhow::{Context, bail, ensure};
 use serde_json::json;
 use shardloom_api::calendar::{format_utc, now_unix_ms};
+use shardloom_api::status::STATUS;
 use shardloom_api::{Code, migrations};
 use shardloom_backup::files::RowSink;
+use shardloom_control::level::OWNER_REWINDS;
 use shardloom_objects::key_layout::TIMERS;
 use shardloom_objects::timers::{Timer, TimerName};
 use shardloom_protocol::objects::CommitMode;
 
-use super::past::{PastObject, undo_hint};
+use super::past::{PastFlags, PastObject, RowSelection, undo_hint};
 use crate::client::Client;
 use crate::global::Global;
 use crate::output;
@@ -22,12 +24,19 @@ const TIMERS_LISTED_MAX: usize = 20;
 pub(super) fn rewind(
     global: &Global,
     client: &Client,
-    past: &PastObject<'_>,
+    flags: &PastFlags,
+    (workload, key): (&str, &str),
     force: bool,
     prompt: PromptMode,
 ) -> anyhow::Result<()> {
-    let PastObject { workload, key, unix_ms, .. } = *past;
-    let history = past.history.context("the state is not from the object's history")?;
+    // During a rolling upgrade, the rows must be downloaded and uploaded. A token for one workload
+    // may not be able to read the status.
+    let formats = client.read(&STATUS).ok().and_then(|status| status.value.formats);
+    let owner_stages = formats.is_none_or(|formats| formats.level >= OWNER_REWINDS.0);
+    let selection = if owner_stages { RowSelection::Timers } else { RowSelection::All };
+    let past = &flags.read_selection(global, workload, key, selection)?;
+    let unix_ms = past.unix_ms;
+    let state = past.history.context("the state is not from the object's history")?;
     let time = format_utc(unix_ms);
     let row_count = past.row_count();
     let emptiness = if row_count == 0 { ", when it had none" } else { "" };
@@ -37,8 +46,11 @@ pub(super) fn rewind(
         describe_overdue_timers(past)?
     ))?;
     let read = |sink: &mut RowSink<'_>| past.rows().try_for_each(|row| sink(row?));
-    let contents =
-        ObjectContents { workload, key, mode: CommitMode::Rewind { history, force }, row_count, read: &read };
+    let mode = match owner_stages {
+        true => CommitMode::RewindTo { state, force },
+        false => CommitMode::Rewind { history: state.history, force },
+    };
+    let contents = ObjectContents { workload, key, mode, row_count, read: &read };
     let point = StagedRestore::begin(client, contents)?.complete()?;
     let reply = json!({ "workload": workload, "key": key, "unix_ms": unix_ms, "restore_point": point });
     global.output().print(&reply, || {
