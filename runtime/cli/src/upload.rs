@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use sha2::{Digest as _, Sha256};
 use shardloom_api::components::{DOWNLOAD, UPLOAD, UploadQuery, Uploaded};
 use shardloom_protocol::digest::Digest;
 
@@ -30,7 +29,7 @@ pub(crate) fn upload(client: &Client, file: &Path, query: &UploadQuery) -> anyho
     if bytes.is_empty() {
         bail!("{display_path} is empty");
     }
-    let digest = Digest(Sha256::digest(&bytes).into());
+    let digest = Digest::compute(&bytes);
     let is_webassembly = bytes.starts_with(b"\0asm");
     let advice =
         if is_webassembly { "" } else { " (if it is source code, pass the directory of its project)" };

@@ -3,7 +3,7 @@
 //! ```text
 //! <sha256>.wasm                    the component as uploaded
 //! <sha256>.<fingerprint>.native    compiled code for the engine with that fingerprint:
-//!     magic "SHLMCODE" | version (4 bytes, little endian) | sha256 of the rest (32 bytes)
+//!     magic "SHLMCODE" | version (4 bytes, little endian) | checksum of the rest (16 bytes)
 //!     | metadata length (4 bytes, little endian) | metadata (postcard) | code
 //! <sha256>.<fingerprint>.functions compiled functions for reuse (see `function_cache`)
 //! sqlite-<sha256>.<fingerprint>.native  compiled code of the embedded SQLite, with empty metadata
@@ -24,8 +24,7 @@ use std::time::{Duration, SystemTime};
 use rustix::io::Errno;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use sha2::{Digest as _, Sha256};
-use shardloom_protocol::digest::Digest;
+use shardloom_protocol::digest::{Digest, checksum};
 
 use crate::engine::EngineKind;
 use crate::function_cache;
@@ -34,8 +33,8 @@ use crate::world::World;
 const CODE_MAGIC: &[u8; 8] = b"SHLMCODE";
 /// The start of the names of SQLite's code files.
 const SQLITE_PREFIX: &str = "sqlite-";
-const CODE_VERSION: u32 = 2;
-const CODE_HEADER_BYTES: usize = 8 + 4 + 32 + 4;
+const CODE_VERSION: u32 = 3;
+const CODE_HEADER_BYTES: usize = 8 + 4 + 16 + 4;
 
 /// The world-writable permission bit.
 const WORLD_WRITABLE: u32 = 0o002;
@@ -123,16 +122,9 @@ impl Artifacts {
     fn write_code_file(&self, path: &Path, metadata: &impl Serialize, code: &[u8]) -> io::Result<()> {
         let metadata_bytes = postcard::to_vec(metadata).map_err(io::Error::other)?;
         let length = u32::try_from(metadata_bytes.len()).map_err(io::Error::other)?.to_le_bytes();
-        let sum: [u8; 32] = Sha256::new()
-            .chain_update(length)
-            .chain_update(&metadata_bytes)
-            .chain_update(code)
-            .finalize()
-            .into();
-        self.write_atomic(
-            path,
-            &[CODE_MAGIC, &CODE_VERSION.to_le_bytes(), &sum, &length, &metadata_bytes, code],
-        )
+        let contents = [&length, &metadata_bytes[..], code].concat();
+        let sum = checksum(&contents).to_le_bytes();
+        self.write_atomic(path, &[CODE_MAGIC, &CODE_VERSION.to_le_bytes(), &sum, &contents])
     }
 
     /// Reads compiled code and its metadata. Returns `None` unless the file exists and is safe to run.
@@ -321,10 +313,10 @@ fn read_intact_prefix(mut file: File) -> io::Result<Vec<u8>> {
 fn decode_code<M: DeserializeOwned>(mut bytes: Vec<u8>) -> Option<(M, Vec<u8>)> {
     let (magic, rest) = bytes.split_first_chunk::<8>()?;
     let (version, rest) = rest.split_first_chunk::<4>()?;
-    let (sum, checksummed_bytes) = rest.split_first_chunk::<32>()?;
+    let (sum, checksummed_bytes) = rest.split_first_chunk::<16>()?;
     if magic != CODE_MAGIC
         || u32::from_le_bytes(*version) != CODE_VERSION
-        || Sha256::digest(checksummed_bytes)[..] != sum[..]
+        || checksum(checksummed_bytes).to_le_bytes() != *sum
     {
         return None;
     }

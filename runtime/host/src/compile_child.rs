@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use rustix::process::{Resource, Rlimit, nice, setrlimit};
 use serde::{Deserialize, Serialize};
-use shardloom_protocol::digest::Digest;
+use shardloom_protocol::digest::{Digest, checksum};
 use shardloom_protocol::workload::WorkloadSpec;
 use wasmtime::CacheStore;
 
@@ -191,7 +191,7 @@ fn compile_template(
     let (engine, mut code) = precompile(&split.template()?, outline, functions).ok()?.ok()?;
     let offset = split.find_placeholder(&code)?;
     split.write_image(&mut code, offset);
-    let location = ImageLocation { component, engine, code: Digest::compute(&code), offset };
+    let location = ImageLocation { component, engine, code: checksum(&code), offset };
     functions.insert(split.key(), postcard::to_vec(&location).ok()?);
     Some((engine, code))
 }
@@ -206,7 +206,7 @@ fn reuse_code(
     let fingerprint = fingerprint(&location.engine.new_compiler_engine(None).ok()?);
     let (_, mut code) =
         Artifacts::for_reading(directory).read_code(&location.component, fingerprint).ok()??;
-    if Digest::compute(&code) != location.code {
+    if checksum(&code) != location.code {
         return None;
     }
     split.write_image(&mut code, location.offset);

@@ -12,7 +12,7 @@ use std::fs;
 use std::path::PathBuf;
 
 use parking_lot::{Mutex, MutexGuard};
-use sha2::{Digest as _, Sha256};
+use shardloom_protocol::digest::checksum;
 use wasmtime::CacheStore;
 
 /// Maximum bytes of cached functions that one compilation reads, and also the maximum that it returns. They
@@ -29,7 +29,7 @@ pub(crate) const SIZE_RATIO_MAX: u64 = 8;
 pub(crate) const FILES_MAX: usize = 256;
 
 /// The size of the checksum at the start of a cache file. Pairs of key and code (postcard) follow it.
-const CHECKSUM_BYTES: usize = 32;
+const CHECKSUM_BYTES: usize = 16;
 
 /// A cache key and the function's code.
 type CacheEntry<'a> = (&'a [u8], &'a [u8]);
@@ -73,7 +73,7 @@ impl FunctionCache {
         if file.len() <= CHECKSUM_BYTES {
             return Vec::new();
         }
-        let sum = Sha256::digest(&file[CHECKSUM_BYTES..]);
+        let sum = checksum(&file[CHECKSUM_BYTES..]).to_le_bytes();
         file[..CHECKSUM_BYTES].copy_from_slice(&sum);
         file
     }
@@ -86,7 +86,7 @@ impl FunctionCache {
 /// Decodes a cache file. Returns `None` if it is corrupt.
 fn decode(bytes: &'static [u8]) -> Option<Vec<CacheEntry<'static>>> {
     let (sum, mut rest) = bytes.split_first_chunk::<CHECKSUM_BYTES>()?;
-    if Sha256::digest(rest)[..] != sum[..] {
+    if checksum(rest).to_le_bytes() != *sum {
         return None;
     }
     let mut functions = Vec::new();

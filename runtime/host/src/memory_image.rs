@@ -44,8 +44,8 @@ pub(crate) struct SplitComponent<'a> {
 pub(crate) struct ImageLocation {
     pub(crate) component: Digest,
     pub(crate) engine: EngineKind,
-    /// The digest of the code, because another build may have compiled the component again.
-    pub(crate) code: Digest,
+    /// The checksum of the code, because another build may have compiled the component again.
+    pub(crate) code: u128,
     pub(crate) offset: usize,
 }
 

@@ -4,8 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 
 use data_encoding::HEXLOWER_PERMISSIVE;
+use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use sha2::{Digest as _, Sha256};
 
 /// The SHA-256 of a component: 64 hexadecimal digits in text, 32 bytes on the wire.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -20,8 +20,15 @@ pub struct ParseDigestError {
 
 impl Digest {
     pub fn compute(bytes: &[u8]) -> Digest {
-        Digest(Sha256::digest(bytes).into())
+        // On a CPU without SHA instructions, ring is twice as fast as sha2.
+        Digest(digest(&SHA256, bytes).as_ref().try_into().expect("a SHA-256 digest has 32 bytes"))
     }
+}
+
+/// Returns a hash that detects changes and damage, at a small part of the cost of a [`Digest`]. Collisions
+/// can be forged, so it must not identify data from different users.
+pub fn checksum(bytes: &[u8]) -> u128 {
+    xxhash_rust::xxh3::xxh3_128(bytes)
 }
 
 impl fmt::Display for Digest {

@@ -8,7 +8,7 @@ use axum::extract::{Request, State};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use http_body_util::BodyExt;
-use sha2::{Digest as _, Sha256};
+use ring::digest::{Context, SHA256};
 use shardloom::guests::with_sources;
 use shardloom::problem::{Code, Problem};
 use shardloom_api::components::{UploadQuery, Uploaded};
@@ -84,7 +84,7 @@ pub async fn download(
 
 async fn read_upload(mut body: Body, bytes_max: u64, digest: Digest) -> Result<Vec<u8>, Problem> {
     let mut bytes = Vec::new();
-    let mut hash = Sha256::new();
+    let mut hash = Context::new(&SHA256);
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|error| {
             Problem::new(
@@ -99,7 +99,7 @@ async fn read_upload(mut body: Body, bytes_max: u64, digest: Digest) -> Result<V
         hash.update(data);
         bytes.extend_from_slice(data);
     }
-    let actual = Digest(hash.finalize().into());
+    let actual = Digest(hash.finish().as_ref().try_into().expect("a SHA-256 digest has 32 bytes"));
     if actual != digest {
         let detail = format!("the {} uploaded bytes have sha256 {actual}, not {digest}", bytes.len());
         return Err(Problem::new(Code::BadRequest, detail));

@@ -1,7 +1,7 @@
 //! Records the inputs of a project's component, so that a deploy can tell whether the component is out of
 //! date.
 //!
-//! `build` writes a record to a git-ignored directory in the project. It holds the digest of the component
+//! `build` writes a record to a git-ignored directory in the project. It holds a hash of the component
 //! and the digest of all its inputs. Modification times are unreliable, because clones, copies and caches
 //! change them.
 //!
@@ -16,6 +16,7 @@ use anyhow::Context;
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
+use shardloom_protocol::digest::checksum;
 
 use super::{assets, javascript, venv};
 use crate::project::{PROJECT_FILE, Project};
@@ -36,7 +37,7 @@ const LOCK_FILES: [&str; 2] = ["Cargo.lock", "package-lock.json"];
 pub(super) enum BuildStatus {
     /// The component was built from the current source.
     Current,
-    /// The component was built from different source, or the last build failed.
+    /// The component was built from different source, the last build failed, or its record is unreadable.
     OutOfDate,
     /// There is no component.
     Missing,
@@ -46,8 +47,8 @@ pub(super) enum BuildStatus {
 
 #[derive(Debug, Default, Deserialize, Serialize)]
 struct BuildRecord {
-    /// The digest of the component.
-    component: String,
+    /// The checksum of the component.
+    component: u128,
     /// The digest of the component's inputs. `None` during a build and after a failed one.
     made_of: Option<String>,
     /// The inputs that the compiler reported, relative to the project.
@@ -56,10 +57,10 @@ struct BuildRecord {
     /// Set if the component has files.
     #[serde(default)]
     code: Option<CodeRecord>,
-    /// The digests of the components that were built here before, newest first. A project that was renamed
+    /// The checksums of the components that were built here before, newest first. A project that was renamed
     /// leaves its old component behind, and would find it again under its old name.
     #[serde(default)]
-    earlier: Vec<String>,
+    earlier: Vec<u128>,
 }
 
 #[derive(Debug, Deserialize, Serialize)]
@@ -103,11 +104,13 @@ impl BuildStatus {
             return Ok(BuildStatus::Missing);
         }
         let record = read(directory);
-        let component_digest = file_digest(&component)?;
-        if record.as_ref().is_some_and(|record| record.earlier.contains(&component_digest)) {
+        let component_checksum = file_checksum(&component)?;
+        let is_unreadable = record.is_none() && directory.join(DIRECTORY).join(RECORD_FILE).exists();
+        if is_unreadable || record.as_ref().is_some_and(|record| record.earlier.contains(&component_checksum))
+        {
             return Ok(BuildStatus::OutOfDate);
         }
-        let Some(record) = record.filter(|record| record.component == component_digest) else {
+        let Some(record) = record.filter(|record| record.component == component_checksum) else {
             let built_at = component.metadata().and_then(|metadata| metadata.modified()).ok();
             let newer = sources(directory, project).find(|file| file.metadata.modified().ok() > built_at);
             return Ok(BuildStatus::External(newer.map(|file| file.path)));
@@ -124,9 +127,7 @@ impl CurrentCode {
         let BuildRecord { component, inputs, code, .. } = read(directory)?;
         let code = code?;
         let mut bytes = fs::read(project.component_path(directory)).ok()?;
-        if hex(Sha256::new_with_prefix(&bytes)) != component
-            || code_digest(directory, &source, &inputs).ok()? != code.made_of
-        {
+        if checksum(&bytes) != component || code_digest(directory, &source, &inputs).ok()? != code.made_of {
             return None;
         }
         bytes.truncate(bytes.len().checked_sub(code.sections_bytes)?);
@@ -140,7 +141,7 @@ impl PendingBuild<'_> {
     pub(super) fn new<'a>(directory: &'a Path, project: &'a Project) -> anyhow::Result<PendingBuild<'a>> {
         let component = project.component_path(directory);
         if component.exists() {
-            let component = file_digest(&component)?;
+            let component = file_checksum(&component)?;
             write(directory, BuildRecord { component, ..BuildRecord::default() })?;
         }
         Ok(PendingBuild {
@@ -174,7 +175,7 @@ impl PendingBuild<'_> {
             }),
             None => None,
         };
-        let component = file_digest(component)?;
+        let component = file_checksum(component)?;
         write(self.directory, BuildRecord { component, made_of, inputs, code, earlier: Vec::new() })
     }
 }
@@ -231,8 +232,8 @@ fn hash_files(hasher: &mut Sha256, directory: &Path, paths: impl IntoIterator<It
     for path in paths {
         let name = path.strip_prefix(directory).unwrap_or(&path);
         // Hash only the name of an unreadable or non-regular file. The compiler decides whether it matters.
-        let digest = if path.is_file() { file_digest(&path).unwrap_or_default() } else { String::new() };
-        hasher.update(format!("{digest} {name:?}\n"));
+        let sum = if path.is_file() { file_checksum(&path).ok() } else { None };
+        hasher.update(format!("{sum:?} {name:?}\n"));
     }
 }
 
@@ -265,7 +266,7 @@ fn code_digest(directory: &Path, source: &str, inputs: &[PathBuf]) -> anyhow::Re
     hash_files(&mut hasher, directory, inputs.iter().map(|path| directory.join(path)));
     for lock in LOCK_FILES.map(|lock| directory.join(lock)) {
         if lock.exists() {
-            hasher.update(file_digest(&lock)?);
+            hasher.update(file_checksum(&lock)?.to_le_bytes());
         }
     }
     for package in venv::packages(directory) {
@@ -274,9 +275,8 @@ fn code_digest(directory: &Path, source: &str, inputs: &[PathBuf]) -> anyhow::Re
     Ok(hex(hasher))
 }
 
-fn file_digest(file: &Path) -> anyhow::Result<String> {
-    let bytes = fs::read(file).with_context(|| file.display().to_string())?;
-    Ok(hex(Sha256::new_with_prefix(bytes)))
+fn file_checksum(file: &Path) -> anyhow::Result<u128> {
+    Ok(checksum(&fs::read(file).with_context(|| file.display().to_string())?))
 }
 
 fn hex(digest: Sha256) -> String {
@@ -393,6 +393,8 @@ mod tests {
         assert_eq!(status(), BuildStatus::OutOfDate);
         put("a.wasm", "from elsewhere");
         assert_eq!(status(), BuildStatus::External(None));
+        put(".shardloom/built.json", r#"{"component":"a5a5"}"#);
+        assert_eq!(status(), BuildStatus::OutOfDate);
         assert_eq!(fs::read_to_string(root.join(".shardloom/.gitignore")).unwrap(), "*\n");
     }
 }

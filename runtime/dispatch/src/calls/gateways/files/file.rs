@@ -7,10 +7,8 @@ use axum::http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header}
 use axum::response::{IntoResponse, Response};
 use bytes::Bytes;
 use shardloom_host::site::SiteFile;
-use shardloom_protocol::digest::Digest;
+use shardloom_protocol::digest::checksum;
 
-/// The number of hexadecimal digits of a file's digest in its ETag.
-const ETAG_CHARS: usize = 32;
 /// The most headers that a file has without rules.
 const HEADERS_MAX: usize = 8;
 pub(super) const REVALIDATE: HeaderValue = HeaderValue::from_static("no-cache");
@@ -27,7 +25,7 @@ pub(super) struct StaticFile {
 
 impl StaticFile {
     pub(super) fn new(SiteFile { content_type, contents, hints }: SiteFile) -> anyhow::Result<StaticFile> {
-        let etag = format!("\"{}\"", &Digest::compute(&contents).to_string()[..ETAG_CHARS]);
+        let etag = format!("\"{:032x}\"", checksum(&contents));
         let weak_etag = HeaderValue::try_from(format!("W/{etag}"))?;
         Ok(StaticFile {
             contents,
