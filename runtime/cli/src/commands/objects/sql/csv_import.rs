@@ -1,6 +1,6 @@
 //! Inserts the rows of a CSV file into a table. A cell becomes a number only if that loses nothing.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use anyhow::{Context, anyhow, bail, ensure};
 use clap::Args;
@@ -13,7 +13,7 @@ use super::csv_numbers::{
 use super::local_copy::LocalCopy;
 use crate::csv_rows::CsvRow;
 
-const READ_COLUMNS: &str = r#"SELECT name, lower(type), "notnull" FROM pragma_table_info(?)"#;
+const READ_COLUMNS: &str = r#"SELECT name, lower(type), "notnull", dflt_value FROM pragma_table_info(?)"#;
 /// The most cells in a statement that inserts several rows. Its text must stay short enough to be cached.
 const BATCH_CELLS_MAX: usize = 1000;
 /// A longer row is inserted alone, so that an error about its size names its line.
@@ -33,6 +33,8 @@ enum ColumnKind {
 /// A column of the table.
 struct Column<'a> {
     name: &'a str,
+    /// The index of its value in a row of the statement.
+    position: usize,
     kind: ColumnKind,
     is_nullable: bool,
     /// Whether `--number-column` names it.
@@ -97,37 +99,45 @@ pub(super) fn insert(
         "the table {table:?} already has rows: pass --append, or another --table"
     );
     let mut declared = HashMap::new();
-    let mut is_in_order = true;
+    let mut defaults = HashSet::new();
     for (index, row) in run(READ_COLUMNS, vec![SqlValue::Text(table.to_owned())])?.rows.iter().enumerate() {
-        if let [SqlValue::Text(name), SqlValue::Text(declared_type), not_null] = &row[..] {
-            is_in_order &= file.columns.get(index).is_some_and(|other| other.eq_ignore_ascii_case(name));
+        if let [SqlValue::Text(name), SqlValue::Text(declared_type), not_null, default] = &row[..] {
             let is_nullable = *not_null == SqlValue::Integer(0);
-            declared.insert(name.to_ascii_lowercase(), (ColumnKind::of(declared_type), is_nullable));
+            declared.insert(name.to_ascii_lowercase(), (index, ColumnKind::of(declared_type), is_nullable));
+            defaults.extend((*default != SqlValue::Null).then(|| name.to_ascii_lowercase()));
         }
     }
+    for name in &file.columns {
+        defaults.remove(&name.to_ascii_lowercase());
+    }
+    // Only a short statement is cached, and the time to prepare one grows with the square of its names. It
+    // therefore has names only if a column must get its default.
+    let has_names = !defaults.is_empty();
     let mut columns = Vec::new();
     for (index, name) in file.columns.iter().enumerate() {
-        let Some(&(kind, is_nullable)) = declared.get(&name.to_ascii_lowercase()) else {
+        let Some(&(table_index, kind, is_nullable)) = declared.get(&name.to_ascii_lowercase()) else {
             bail!("the header names the column {name:?}, which the table {table:?} does not have");
         };
         if !matches!(kind, ColumnKind::Text | ColumnKind::Untyped) && !has_numbers(index) {
             csv_numbers::check_unambiguous(file, index)?;
         }
-        columns.push(Column { name, kind, is_nullable, has_numbers: has_numbers(index) });
+        let position = if has_names { index } else { table_index };
+        columns.push(Column { name, position, kind, is_nullable, has_numbers: has_numbers(index) });
     }
 
     // An existing table may have constraints and triggers, whose errors must name one line.
     let batch_rows = if is_new { (BATCH_CELLS_MAX / columns.len()).max(1) } else { 1 };
     let is_short = |row: &CsvRow| row.cells.as_slice().len() <= BATCHED_ROW_BYTES_MAX;
     let runs = file.rows.chunk_by(|one, next| is_short(one) && is_short(next));
-    // Only a short statement is cached, and the time to prepare one grows with the square of its names.
-    let name_list = if is_in_order { String::new() } else { format!("({})", names.join(",")) };
+    let name_list = if has_names { format!("({})", names.join(",")) } else { String::new() };
+    let width = if has_names { names.len() } else { declared.len() };
     let start = format!("INSERT INTO {target} {name_list} VALUES ");
-    let parameters = format!("({})", vec!["?"; names.len()].join(","));
+    let parameters = format!("({})", vec!["?"; width].join(","));
     for rows in runs.flat_map(|rows| rows.chunks(batch_rows)) {
         let line = rows[0].line;
         let statement = start.clone() + &vec![parameters.as_str(); rows.len()].join(",");
-        let result = run(&statement, to_values(rows, &columns)?).with_context(|| format!("line {line}"))?;
+        let result =
+            run(&statement, to_values(rows, &columns, width)?).with_context(|| format!("line {line}"))?;
         ensure!(
             result.changes == rows.len() as u64,
             "line {line}: the table ignores this row, as it would a duplicate"
@@ -136,12 +146,12 @@ pub(super) fn insert(
     run("COMMIT", Vec::new()).map(drop)
 }
 
-fn to_values(rows: &[CsvRow], columns: &[Column<'_>]) -> anyhow::Result<Vec<SqlValue>> {
-    let mut values = Vec::with_capacity(rows.len() * columns.len());
-    for row in rows {
+fn to_values(rows: &[CsvRow], columns: &[Column<'_>], width: usize) -> anyhow::Result<Vec<SqlValue>> {
+    let mut values = vec![SqlValue::Null; rows.len() * width];
+    for (row, row_values) in rows.iter().zip(values.chunks_mut(width)) {
         for ((cell, is_quoted), column) in row.cells.iter().zip(&row.is_quoted).zip(columns) {
             let value = column.to_value(cell, *is_quoted && !column.has_numbers);
-            values.push(value.with_context(|| format!("line {}", row.line))?);
+            row_values[column.position] = value.with_context(|| format!("line {}", row.line))?;
         }
     }
     Ok(values)
