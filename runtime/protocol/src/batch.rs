@@ -89,6 +89,18 @@ pub struct LoggedBatch {
     pub growth: i64,
 }
 
+/// Decodes a batch one change at a time, without allocating.
+#[derive(Debug)]
+pub struct BatchReader {
+    pub request: u128,
+    pub growth: i64,
+    pub reply: Option<Bytes>,
+    workload: Bytes,
+    /// The number of changes in `bytes`.
+    remaining: usize,
+    bytes: Bytes,
+}
+
 /// An error in encoding or decoding a batch.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BatchError {
@@ -193,7 +205,21 @@ impl LoggedBatch {
     }
 
     /// Decodes a batch. Keys, values and the reply are slices of `bytes`.
-    pub fn decode(mut bytes: Bytes) -> Result<LoggedBatch, BatchError> {
+    pub fn decode(bytes: Bytes) -> Result<LoggedBatch, BatchError> {
+        let mut reader = BatchReader::new(bytes)?;
+        let mut changes = Vec::with_capacity(reader.remaining);
+        while let Some(change) = reader.next_change()? {
+            changes.push(change);
+        }
+        let workload = reader.workload().to_owned();
+        let BatchReader { request, growth, reply, .. } = reader;
+        Ok(LoggedBatch { batch: WriteBatch { request, workload, changes, reply, idempotency: None }, growth })
+    }
+}
+
+impl BatchReader {
+    /// Decodes all that precedes the changes.
+    pub fn new(mut bytes: Bytes) -> Result<BatchReader, BatchError> {
         match bytes.first_chunk::<2>() {
             Some(&[MAGIC, version]) if version > VERSION => {
                 return Err(BatchError::NewerVersion { found: version });
@@ -207,8 +233,8 @@ impl LoggedBatch {
         }
         let (request, growth) = (bytes.get_u128_le(), bytes.get_i64_le());
         let name = bytes.get_u8();
-        let name = take(&mut bytes, usize::from(name))?;
-        let workload = std::str::from_utf8(&name).map_err(|_| BatchError::Malformed)?.to_owned();
+        let workload = take(&mut bytes, usize::from(name))?;
+        str::from_utf8(&workload).map_err(|_| BatchError::Malformed)?;
         let reply = match flags & FLAG_REPLY {
             0 => None,
             _ => {
@@ -220,18 +246,24 @@ impl LoggedBatch {
         if count > bytes.len() / CHANGE_HEADER_BYTES {
             return Err(BatchError::Malformed);
         }
-        let mut changes = Vec::with_capacity(count);
-        for _ in 0..count {
-            let key = bytes.try_get_u16_le().map_err(|_| BatchError::Malformed)?;
-            let value = length(&mut bytes)?;
-            let key = take(&mut bytes, usize::from(key))?;
-            let value = if value == REMOVED { None } else { Some(take(&mut bytes, value as usize)?) };
-            changes.push(Change { key, value });
+        Ok(BatchReader { request, growth, reply, workload, remaining: count, bytes })
+    }
+
+    pub fn workload(&self) -> &str {
+        str::from_utf8(&self.workload).expect("the name has been checked")
+    }
+
+    pub fn next_change(&mut self) -> Result<Option<Change>, BatchError> {
+        let bytes = &mut self.bytes;
+        if self.remaining == 0 {
+            return if bytes.is_empty() { Ok(None) } else { Err(BatchError::Malformed) };
         }
-        if !bytes.is_empty() {
-            return Err(BatchError::Malformed);
-        }
-        Ok(LoggedBatch { batch: WriteBatch { request, workload, changes, reply, idempotency: None }, growth })
+        self.remaining -= 1;
+        let key = bytes.try_get_u16_le().map_err(|_| BatchError::Malformed)?;
+        let value = length(bytes)?;
+        let key = take(bytes, usize::from(key))?;
+        let value = if value == REMOVED { None } else { Some(take(bytes, value as usize)?) };
+        Ok(Some(Change { key, value }))
     }
 }
 

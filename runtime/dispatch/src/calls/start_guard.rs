@@ -58,7 +58,9 @@ impl StartGuard {
     /// Returns whether an attempt of request `id` may start now, in `epoch`.
     pub fn allows(&self, id: u128, limit: &StartLimit, epoch: Epoch) -> bool {
         // Fences are checked first: if an overflow has dropped one, the new incarnation is visible below.
-        let is_fenced = clock::now().0 < self.fences_expire.load(Ordering::SeqCst)
+        let fences_expire = self.fences_expire.load(Ordering::SeqCst);
+        let is_fenced = fences_expire > 0
+            && clock::now().0 < fences_expire
             && self.fences().blocks(AllRules, RequestId(id), limit);
         // Read the clock again: a fence may have expired and been dropped since the first reading.
         !is_fenced && limit.allows(AllRules, self.now(), epoch)

@@ -38,6 +38,9 @@ pub struct StateHandle {
     /// The workload's rows, as a guest sees them.
     pub view: Arc<WorkloadState>,
     pub history: ShardHistory,
+    /// Whether an instance has left the pool for one of these objects. Until then, their calls do not take
+    /// the node's lock on resident instances.
+    pub has_promotions: AtomicBool,
     /// Quota bytes reserved by calls in flight.
     reserved: Arc<AtomicU64>,
     /// The number of that namespace.
@@ -351,6 +354,7 @@ impl StateHandles {
             generation,
             has_parked: Mutex::default(),
             history: ShardHistory::default(),
+            has_promotions: AtomicBool::new(false),
             reserved: Arc::default(),
             stale: AtomicBool::new(false),
             counted: AtomicBool::new(false),

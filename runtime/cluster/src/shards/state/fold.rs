@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
-use shardloom_protocol::batch::LoggedBatch;
+use shardloom_protocol::batch::BatchReader;
 use shardloom_sharding::ids::{Position, ShardId};
 use shardloom_sharding::requests::{RequestHistory, RequestId};
 
@@ -90,12 +90,12 @@ impl Fold {
         }
         self.meta.applied = entry.at;
         let Some(batch) = entry.batch else { return Ok(()) };
-        let LoggedBatch { batch, growth } =
-            LoggedBatch::decode(batch).map_err(|source| StateError::Entry { shard, position, source })?;
-        for change in batch.changes {
-            self.values.insert(state_key(&batch.workload, &change.key), change.value);
+        let malformed = |source| StateError::Entry { shard, position, source };
+        let mut batch = BatchReader::new(batch).map_err(malformed)?;
+        while let Some(change) = batch.next_change().map_err(malformed)? {
+            self.values.insert(state_key(batch.workload(), &change.key), change.value);
         }
-        self.meta.grow(&batch.workload, growth);
+        self.meta.grow(batch.workload(), batch.growth);
         if let Some(reply) = batch.reply {
             self.requests.record(RequestId(batch.request), position, |_| ());
             let ordinal = self.meta.replies;

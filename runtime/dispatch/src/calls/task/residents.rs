@@ -110,18 +110,11 @@ pub struct Residents<I, S> {
     instances_max: usize,
     /// Whether any instance has ever had timeouts. Until then, calls take no lock to check for a flush.
     has_had_timeouts: AtomicBool,
-    /// Whether any instance has ever left the pool. Until then, only calls to resident objects take the lock.
-    has_had_promotions: AtomicBool,
 }
 
 impl<I, S> Residents<I, S> {
     pub fn new(instances_max: usize) -> Residents<I, S> {
-        Residents {
-            workloads: Mutex::default(),
-            instances_max,
-            has_had_timeouts: AtomicBool::new(false),
-            has_had_promotions: AtomicBool::new(false),
-        }
+        Residents { workloads: Mutex::default(), instances_max, has_had_timeouts: AtomicBool::new(false) }
     }
 
     pub fn record_timeouts(&self) {
@@ -130,14 +123,6 @@ impl<I, S> Residents<I, S> {
 
     pub fn has_had_timeouts(&self) -> bool {
         self.has_had_timeouts.load(Ordering::Relaxed)
-    }
-
-    pub fn record_promotion(&self) {
-        self.has_had_promotions.store(true, Ordering::Relaxed);
-    }
-
-    pub fn has_had_promotions(&self) -> bool {
-        self.has_had_promotions.load(Ordering::Relaxed)
     }
 
     /// Takes an object's instance. It is dropped instead if it has another residency.

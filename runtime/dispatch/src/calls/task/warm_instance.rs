@@ -3,6 +3,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use prometheus_client::metrics::gauge::Gauge;
@@ -255,7 +256,7 @@ impl ShardTask {
             && let Ok(reply) = &result
             && reply.headers.iter().any(|(name, _)| name == PROMOTED_HEADER)
         {
-            self.context.residents.record_promotion();
+            cx.handle.has_promotions.store(true, Ordering::Relaxed);
             warm.tenancy = Tenancy::Promoted;
         }
         let has_timed_out = matches!(result, Err(CallError::Timeout(TimeoutKind::Deadline)));
@@ -422,11 +423,10 @@ impl ShardTask {
 
     /// Takes the object's promoted instance. Every call that can write must run on it, or drop it.
     fn take_promoted(&self, cx: &AuthorizedCall<'_>) -> Option<WarmInstance> {
-        let residents = &self.context.residents;
-        if cx.call.query.is_some() || !residents.has_had_promotions() {
+        if cx.call.query.is_some() || !cx.handle.has_promotions.load(Ordering::Relaxed) {
             return None;
         }
-        residents.take(&cx.workload.name, cx.key(), &cx.residency())
+        self.context.residents.take(&cx.workload.name, cx.key(), &cx.residency())
     }
 
     /// Borrows a pooled instance, which may have run for other objects on any shard.

@@ -219,7 +219,7 @@ impl CallContext<'_> {
             !self.handle.bypasses_history(self.key(), &changes, reply.is_some()),
             "a write has no history images"
         );
-        let workload = self.handle.namespace.to_string();
+        let workload = String::from(&*self.handle.namespace);
         let request = if reply.is_some() { self.call.id } else { 0 };
         let growth = self.handle.view.feed_and_staging_growth(&changes)?;
         // Other batches only stage or clean up rows that no read returns.
