@@ -8,7 +8,7 @@ import { decode, encode } from "#engine";
 import { bytesOf } from "./bytes.js";
 import { ServerError } from "./http-error.js";
 import { readRange } from "./ranges.js";
-import { rowsOf, scanOf } from "./scan.js";
+import { pagesOf, scanOf } from "./scan.js";
 import { expectCall } from "./starting.js";
 import { Expiry, wordsOf } from "./write.js";
 
@@ -118,7 +118,9 @@ class Bucket {
   /** Iterates over a range of rows, fetching one page at a time. */
   *scan(range) {
     const readPage = ({ start, end, limit, reverse }) => this.#ask(() => readRange(this.#name, start, end, limit, reverse));
-    for (const [key, value] of rowsOf(scanOf(range), readPage)) yield new BucketRow(key, value);
+    for (const page of pagesOf(scanOf(range), readPage)) {
+      for (let index = 0; index < page.length; index++) yield new BucketRow(page[index][0], page[index][1]);
+    }
   }
 
   /** Adds to the number under a key, which is 0 where there is nothing; returns the sum. */

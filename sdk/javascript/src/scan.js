@@ -25,13 +25,13 @@ export function scanOf({ prefix, start, end, limit = Infinity, reverse = false }
 }
 
 /**
- * Yields the rows of a scan. It never requests more rows than the limit still allows.
+ * Yields the pages of a scan. It never requests more rows than the limit still allows.
  *
  * @param {Scan} scan
  * @param {(page: Scan) => RawRow[]} readPage
- * @returns {Generator<RawRow, void, undefined>}
+ * @returns {Generator<RawRow[], void, undefined>}
  */
-export function* rowsOf({ start, end, limit, reverse }, readPage) {
+export function* pagesOf({ start, end, limit, reverse }, readPage) {
   while (limit > 0) {
     const rows = readPage({ start, end, limit: Math.min(limit, PAGE_ROWS), reverse });
     const [last] = rows.at(-1) ?? [];
@@ -40,7 +40,7 @@ export function* rowsOf({ start, end, limit, reverse }, readPage) {
     if (reverse) end = last.slice();
     else start = nextKey(last);
     limit -= rows.length;
-    yield* rows;
+    yield rows;
   }
 }
 

@@ -7,7 +7,7 @@ import { decode } from "#engine";
 import { bytesOf } from "./bytes.js";
 import { Failed } from "./failure.js";
 import { readRange } from "./ranges.js";
-import { rowsOf, scanOf } from "./scan.js";
+import { pagesOf, scanOf } from "./scan.js";
 import { expectCall } from "./starting.js";
 import { Expiry, WRITTEN, refusalOf, written } from "./write.js";
 
@@ -77,17 +77,23 @@ export const state = Object.freeze({
 
   /** Iterates over a range of rows, fetching one page at a time. */
   *scan(range) {
-    const scan = scanOf(range);
-    expectCall("state can be read");
-    for (const [key, value] of rowsOf(scan, readPage)) yield new Row(key, value);
+    for (const page of scanPages(scanOf(range))) {
+      for (let index = 0; index < page.length; index++) yield new Row(page[index][0], page[index][1]);
+    }
   },
 });
+
+/** @param {import("./scan.js").Scan} scan */
+export function scanPages(scan) {
+  expectCall("state can be read");
+  return pagesOf(scan, readPage);
+}
 
 function readPage({ start, end, limit, reverse }) {
   return readRange(null, start, end, limit, reverse);
 }
 
-function textOf(bytes, what) {
+export function textOf(bytes, what) {
   const text = decode(bytes);
   if (text === undefined) throw new Failed(`${what} is not text`);
   return text;

@@ -10,7 +10,7 @@ import { bytesOf } from "../bytes.js";
 import { after } from "../expiry.js";
 import { prefixEnd, scanOf } from "../scan.js";
 import { expectCall } from "../starting.js";
-import { state as rows } from "../state.js";
+import { state as rows, scanPages, textOf } from "../state.js";
 import { millisecondsOf } from "./duration.js";
 import { stringify } from "./encoding.js";
 
@@ -97,7 +97,13 @@ export class State {
 
   /** @param {KeyRange} [range] */
   list(range) {
-    return this.listBytes(range).map(([key, bytes]) => [key, parse(key, bytes)]);
+    /** @type {[string, unknown][]} */
+    const entries = this.listBytes(range);
+    for (let index = 0; index < entries.length; index++) {
+      const entry = /** @type {[string, unknown]} */ (entries[index]);
+      entry[1] = parse(entry[0], /** @type {Uint8Array} */ (entry[1]));
+    }
+    return entries;
   }
 
   /** @param {KeyRange} range */
@@ -120,14 +126,18 @@ export class State {
 function listAround(scan, reservedPrefix) {
   /** @type {[string, Uint8Array][]} */
   const found = [];
-  for (const row of rows.scan({ ...scan, end: scan.end ?? undefined })) {
-    const key = row.keyText();
-    if (reservedPrefix !== undefined && key.startsWith(reservedPrefix)) {
-      const reserved = encode(reservedPrefix);
-      const rest = scan.reverse ? { end: reserved } : { start: prefixEnd(reserved) ?? reserved };
-      return found.concat(listAround({ ...scan, ...rest, limit: scan.limit - found.length }, undefined));
+  for (const page of scanPages(scan)) {
+    // Iterators and destructuring would cost more than the rest of the loop.
+    for (let index = 0; index < page.length; index++) {
+      const row = /** @type {import("../scan.js").RawRow} */ (page[index]);
+      const key = textOf(row[0], "a row key");
+      if (reservedPrefix !== undefined && key.startsWith(reservedPrefix)) {
+        const reserved = encode(reservedPrefix);
+        const rest = scan.reverse ? { end: reserved } : { start: prefixEnd(reserved) ?? reserved };
+        return found.concat(listAround({ ...scan, ...rest, limit: scan.limit - found.length }, undefined));
+      }
+      found.push([key, row[1]]);
     }
-    found.push([key, row.value]);
   }
   return found;
 }
