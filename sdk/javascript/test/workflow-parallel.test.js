@@ -7,6 +7,7 @@ import { call, Conflict, internal } from "@shardloom/guest";
 import { Workflow } from "@shardloom/guest/workflow";
 
 import { world } from "../testing/world.js";
+import { randomOf } from "./random.js";
 import { assertStalled, outline, ownState, started, workflowOf } from "./workflow/runs.js";
 
 beforeEach(() => world.reset());
@@ -162,3 +163,64 @@ it("a resident run replays only after it has lost its instance (F14)", async () 
   await world.advance(0);
   assert.deepEqual([replays, ownState(run)], [2, { sum: 20 }]);
 });
+
+/** Runs many steps at once. Its result has them in the order in which they finished. */
+class FanOut extends Workflow {
+  static replays = 0;
+  async run(step, plan) {
+    FanOut.replays++;
+    const finished = [];
+    const start = ({ kind, time }, index) => {
+      if (kind === "do") return step.do("work", () => index);
+      if (kind === "call") return step.call("call", world.place.workload, "other", { timeout: "1h" }).echo(index);
+      return kind === "sleep" ? step.sleep("sleep", time) : step.waitFor(`go/${index}`, { timeout: time });
+    };
+    await Promise.all(plan.map(async (one, index) => {
+      const result = await start(one, index);
+      finished.push([index, result ?? null]);
+    }));
+    return finished;
+  }
+  @internal echo(value) {
+    return value;
+  }
+}
+
+class ResidentFanOut extends FanOut {
+  static settings = { resident: true };
+}
+
+for (let seed = 1; seed <= 12; seed++) {
+  it(`many steps finish in the order of their events, seed ${seed}`, async () => {
+    const random = randomOf(seed);
+    const isResident = seed % 3 > 0;
+    world.classes.replaysWorkflows = !isResident;
+    const pickStep = () => ({ kind: random.pick(["do", "call", "sleep", "wait", "wait"]), time: 1000 * (1 + random.below(20)) });
+    const plan = Array.from({ length: random.pick([6, 40, 130]) }, pickStep);
+    const indexesOf = (...kinds) => [...plan.keys()].filter((index) => kinds.includes(plan[index].kind));
+    const run = world.object(isResident ? ResidentFanOut : FanOut, "k");
+    FanOut.replays = 0;
+    await run.start(plan);
+    await world.advance(0);
+
+    const expected = new Map(indexesOf("do").map((index) => [index, index]));
+    const [replyTime, evictionTime] = [random.below(20), random.below(20)];
+    for (let time = 0; time < 20; time++) {
+      if (time === evictionTime) run.$evict();
+      if (time === replyTime) {
+        await world.deliver();
+        for (const index of indexesOf("call")) expected.set(index, index);
+      }
+      for (let count = random.below(4); count > 0; count--) {
+        const index = random.below(plan.length);
+        await run.signal(`go/${index}`, time);
+        if (plan[index].kind === "wait" && !expected.has(index)) expected.set(index, time);
+      }
+      await world.advance(0);
+      await world.advance(1000);
+      for (const index of indexesOf("sleep", "wait")) if (!expected.has(index) && plan[index].time <= 1000 * (time + 1)) expected.set(index, null);
+    }
+    assert.deepEqual((await run.status()).result, [...expected]);
+    if (isResident) assert.ok(FanOut.replays <= 2, `${FanOut.replays} replays`);
+  });
+}

@@ -324,3 +324,59 @@ class Calls(Base):
         run = self.start(1, "other")
         deploy.stock.forge(f"{run.status()['id']}:0:1")
         self.assertEqual((len(world.deliver()), end(run)), (1, "timeout"))
+
+
+class FanOut(Base):
+    def test_many_steps_finish_in_the_order_of_their_events(self):
+        for seed in range(9):
+            is_resident = seed % 3 > 0
+            with self.subTest(seed), patch.object(Objects, "replays_workflows", not is_resident):
+                world.reset()
+                self.check(random.Random(seed), is_resident)
+
+    def check(self, generator, is_resident):
+        kinds = generator.choices(["do", "call", "sleep", "wait", "wait"], k=generator.choice([6, 40, 120]))
+        times = [generator.randint(1, 20) for _ in kinds]
+        replays = []
+
+        async def script(self, step):
+            async def one(index):
+                if kinds[index] == "do":
+                    result = await step.do("work", lambda: "x")
+                elif kinds[index] == "call":
+                    result = await step.call("call", place().workload, "stock").reserve(1)
+                elif kinds[index] == "sleep":
+                    result = await step.sleep("sleep", f"{times[index]}s")
+                else:
+                    result = await step.wait_for(f"go/{index}", timeout=f"{times[index]}s")
+                finished.append([index, result])
+
+            replays.append(1)
+            finished = []
+            # The waits of cancelled tasks are first in their queue, and must not hide the others.
+            lost = [asyncio.ensure_future(step.wait_for(name, timeout="1ms")) for name in "abc"]
+            await asyncio.sleep(0)
+            for task in lost:
+                task.cancel()
+            await asyncio.gather(*map(one, range(len(kinds))))
+            return finished
+
+        run = deploy(script, resident=is_resident)
+        expected = {index: "x" for index, kind in enumerate(kinds) if kind == "do"}
+        reply_time = generator.randrange(20)
+        for time in range(20):
+            if time == reply_time:
+                world.deliver()
+                expected |= {index: "x" for index, kind in enumerate(kinds) if kind == "call"}
+            for index in generator.choices(range(len(kinds)), k=generator.randrange(4)):
+                run.signal(f"go/{index}", time)
+                if kinds[index] == "wait":
+                    expected.setdefault(index, time)
+            world.advance(0)
+            world.advance("1s")
+            for index, kind in enumerate(kinds):
+                if kind in ("sleep", "wait") and times[index] == time + 1:
+                    expected.setdefault(index, None)
+        self.assertEqual(end(run), [list(entry) for entry in expected.items()])
+        if is_resident:
+            self.assertEqual(len(replays), 1)

@@ -1,9 +1,9 @@
 // A workflow with the default settings that runs a list of actions, and adds each action's position to a sum.
 
-import { call, query } from "@shardloom/guest";
+import { call, internal, query } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Action = "do" | "all" | "wait" | "flaky";
+type Action = "do" | "all" | "wait" | "flaky" | "calls";
 
 /** The executions of `run` on this instance, by key. */
 const replays = new Map<string, number>();
@@ -20,6 +20,7 @@ export default class Long extends Workflow {
       const add = () => step.do("add", { backoff: 1 }, () => this.add(position, action === "flaky" && step.attempt === 1));
       if (action === "wait") results.push(await step.waitFor("next"));
       else if (action === "all") results.push(await Promise.all([add(), add().then(add), add()]));
+      else if (action === "calls") results.push(await Promise.all(Array.from({ length: 200 }, (_, index) => step.call("echo", "long", `${this.key}-${index}`).echo(index))));
       else results.push(await add());
     }
     return { results, replays: await step.do("count", () => replays.get(this.key)) };
@@ -27,6 +28,10 @@ export default class Long extends Workflow {
 
   @call peek() {
     return this.position ?? null;
+  }
+
+  @internal echo(value: number) {
+    return value;
   }
 
   @call forget() {

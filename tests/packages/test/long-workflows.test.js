@@ -59,6 +59,19 @@ describe("a long run", { timeout: 600_000 }, () => {
     await Promise.all([1, 2, 3, 4, 5, 6].map(check));
   });
 
+  it("is not replayed for each reply, and continues after its node is killed", async () => {
+    const run = client.object("long", "calls");
+    await run.start(["calls", "wait", "calls"]);
+    await until("the wait", async () => (await run.status()).step?.name === "next");
+    await run.signal("next", 1);
+    await node.cluster.kill(0);
+    node.cluster.begin(0);
+    const { result } = await reached(run, "completed");
+    const echoes = [...Array(200).keys()];
+    assert.deepEqual(result.results, [echoes, 1, echoes]);
+    assert.ok(result.replays <= 3, `${result.replays} replays`);
+  });
+
   it("does not continue under the key of an erased one", async () => {
     const erasures = { method: (run) => run.forget(), operator: () => node.cluster.command("erase", "long", "operator", "--yes") };
     for (const [key, erase] of Object.entries(erasures)) {

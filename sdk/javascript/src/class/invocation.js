@@ -3,6 +3,8 @@
 import { Invalid } from "../failure.js";
 
 export const PROMOTED_HEADER = "shardloom-promoted";
+/** The calls that share an object on a promoted instance. They run none of the workflow's own methods but `run`. */
+const TURN_METHODS = ["$turn", "$compensate", "$reply"];
 
 export class Invocation {
   /** The value of `shardloom-from`, or empty for a client's call. */
@@ -50,7 +52,7 @@ export class Invocation {
       else if (name === "shardloom-interrupt") this.isInterruptCheck = header[1] === "check";
       else if (name === PROMOTED_HEADER) this.isPromoted = true;
     }
-    if (this.isPromoted) this.isResident = request.method === "$turn" || request.method === "$compensate";
+    if (this.isPromoted) this.isResident = TURN_METHODS.includes(request.method);
   }
 
   /** @param {string} name */

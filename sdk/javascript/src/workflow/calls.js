@@ -33,7 +33,7 @@ export function sendCall(run, step, { workload, key, method, json }) {
 }
 
 /**
- * Finishes the step that a reply is for. Returns false if no step expects it from this sender.
+ * Finishes the step that a reply is for. Returns nothing if no step expects it from this sender.
  *
  * @param {RunRecord} run
  * @param {{ workload: string, key: string } | undefined} sender
@@ -41,18 +41,18 @@ export function sendCall(run, step, { workload, key, method, json }) {
  * @param {{ result?: unknown, error?: { code: string, name: string, message: string } }} outcome
  */
 export function receiveReply(run, sender, ticket, { result, error }) {
-  const steps = journal.readSteps();
-  const step = steps.find((one) => one.status === "waiting" && ticketOf(run, one) === ticket);
-  if (step?.target === undefined || step.target.workload !== sender?.workload || step.target.key !== sender.key) return false;
+  const step = journal.readStep(Number(String(ticket).split(":").at(-2)));
+  if (step.status !== "waiting" || ticketOf(run, step) !== ticket) return undefined;
+  if (step.target === undefined || step.target.workload !== sender?.workload || step.target.key !== sender.key) return undefined;
   const isRunning = !journal.isFinished(run);
-  if (isRunning) journal.expireWaits(run);
+  const isOnlyChange = isRunning && !journal.expireWaits(run);
   if (result !== undefined) journal.writeOutput(step.index, encodeValue(result, "the reply"));
   if (error !== undefined) Object.assign(step, { error: errorText(`${error.name}: ${error.message}`), code: error.code, cause: causeOf(error) });
-  journal.finishStep(run, step, error === undefined ? "completed" : "failed", steps.length);
+  journal.finishStep(run, step, error === undefined ? "completed" : "failed", journal.countSteps());
   if (isRunning) {
     run.status = "running";
     journal.scheduleTurn(run, Date.now());
   }
   journal.writeRun(run);
-  return true;
+  return { step, isOnlyChange };
 }

@@ -164,7 +164,8 @@ export class Workflow extends Durable {
    */
   $reply(ticket, outcome) {
     const run = journal.readRun();
-    if (run !== undefined && receiveReply(run, this.sender, ticket, Object(outcome))) this.#dropReplay();
+    const reply = run && receiveReply(run, this.sender, ticket, Object(outcome));
+    if (reply !== undefined && !(reply.isOnlyChange && this.#replay?.finishCall(reply.step))) this.#dropReplay();
   }
 
   /** An older SDK lacks this method, and so cannot mistake a run that has compensations left for a finished one. */

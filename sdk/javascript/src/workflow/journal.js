@@ -21,6 +21,8 @@ const RESULT = `${PREFIX}/result`;
 const STEPS = `${PREFIX}/step/`;
 const OUTPUTS = `${PREFIX}/output/`;
 const INDEX_DIGITS = 4;
+/** A longer `pending` starts with the sleep or wait that is due first, so that a signal or a reply reads only that row. */
+const UNORDERED_PENDING_MAX = 8;
 /** The fields of a run's row that its status omits. Only older libraries write `hasStalled`. */
 const PROGRESS_FIELDS = ["stepIndex", "pending", "completions", "hasStalled", "skipUnreached"];
 
@@ -29,6 +31,12 @@ const padded = (index) => String(index).padStart(INDEX_DIGITS, "0");
 
 /** @param {{ status: string }} record A run or a step. */
 export const isFinished = ({ status }) => status === "completed" || status === "failed" || status === "cancelled";
+
+/** @param {StepRecord | undefined} step */
+export const hasResult = (step) => step?.status === "completed" || step?.status === "failed";
+
+/** @param {{ kind: StepRecord["kind"] }} step */
+export const isWait = ({ kind }) => kind === "sleep" || kind === "wait";
 
 /** @type {(run: RunRecord) => boolean} Returns whether a run has steps left. */
 export const isActive = (run) => !isFinished(run) || run.compensating === true;
@@ -66,10 +74,15 @@ export const readOutput = (index) => state.getJson(OUTPUTS + padded(index));
 export const writeOutput = (index, json) => state.set(OUTPUTS + padded(index), json);
 
 /** @type {(index: number) => StepRecord} */
-const readStep = (index) => ({ index, ...state.getJson(STEPS + padded(index)) });
+export const readStep = (index) => ({ index, ...state.getJson(STEPS + padded(index)) });
 
 /** @returns {StepRecord[]} The steps, whose indexes have no gaps. */
 export const readSteps = () => Array.from(state.scan({ prefix: STEPS }), (row, index) => ({ index, ...row.json() }));
+
+export function countSteps() {
+  const [last] = state.scan({ prefix: STEPS, reverse: true, limit: 1 });
+  return last === undefined ? 0 : Number(last.keyText().slice(STEPS.length)) + 1;
+}
 
 /** @param {StepRecord} step */
 export function writeStep({ index, ...row }) {
@@ -193,17 +206,44 @@ export function finishRun(run, end, retention) {
 }
 
 /**
+ * Returns false if the first step of a long `pending` shows that no sleep or wait is overdue.
+ *
+ * @param {RunRecord} run
+ */
+function mayHaveOverdueWait({ pending = [] }) {
+  if (pending.length <= UNORDERED_PENDING_MAX) return true;
+  const first = readStep(Number(pending[0]));
+  return isWait(first) && (isFinished(first) || (first.wakeAt ?? Infinity) <= Date.now());
+}
+
+/**
+ * Returns the value of a run's `pending`.
+ *
+ * @param {StepRecord[]} steps
+ */
+export function pendingIndexes(steps) {
+  const indexes = steps.map(({ index }) => index);
+  if (steps.length <= UNORDERED_PENDING_MAX) return indexes;
+  let first;
+  for (const step of steps) {
+    if (isWait(step) && (first === undefined || (step.wakeAt ?? Infinity) < (first.wakeAt ?? Infinity))) first = step;
+  }
+  if (first !== undefined) indexes.unshift(...indexes.splice(steps.indexOf(first), 1));
+  return indexes;
+}
+
+/**
  * Ends the sleeps and waits whose turn is overdue, so that a signal or a reply that arrives now comes after them. Returns
  * whether there were any.
  *
  * @param {RunRecord} run An unfinished run.
  */
 export function expireWaits(run) {
-  if (run.status === "sleeping") return false;
+  if (run.status === "sleeping" || !mayHaveOverdueWait(run)) return false;
   const [pending, now] = [pendingSteps(run), Date.now()];
-  const overdue = pending.filter(({ kind, wakeAt = Infinity }) => (kind === "sleep" || kind === "wait") && wakeAt <= now);
+  const overdue = pending.filter((step) => isWait(step) && (step.wakeAt ?? Infinity) <= now);
   if (overdue.length === 0 || pending.some(hasSignal)) return false;
-  const rowCount = readSteps().length;
+  const rowCount = countSteps();
   for (const step of overdue.sort((one, other) => Number(one.wakeAt) - Number(other.wakeAt))) {
     finishStep(run, Object.assign(step, step.kind === "wait" && { timedOut: true }), "completed", rowCount);
   }

@@ -1,28 +1,93 @@
-// The steps that `run` awaits. Bodies run one at a time, so the ready ones are kept in a queue, and a turn visits only
-// its head.
+// The steps that `run` awaits. Most of them wait in a queue of which only the head can be next, so the work of a turn does
+// not grow with their number.
+
+/// <reference lib="es2024.promise" />
+
+import { hasResult, isWait } from "./journal.js";
 
 /** @typedef {import("./replay.js").StepRequest} StepRequest */
-/** @typedef {{ resolve(value: unknown): void, reject(error: unknown): void, position: number }} Delivery */
+/** @typedef {"new" | "finished" | "ready" | "sleep" | "wait" | "call"} QueueName */
 
-/** @param {StepRequest} step */
-const isReady = ({ body, row }) => body !== undefined && row?.status === "running";
+/**
+ * @typedef {object} Entry
+ * @property {StepRequest} step
+ * @property {(value: unknown) => void} resolve
+ * @property {(error: unknown) => void} reject
+ * @property {number} position The number of steps that started before it.
+ * @property {Entry[] | undefined} queue
+ * @property {number} rank Its order in that queue.
+ */
+
+/**
+ * Returns nothing for a step that each turn must look at.
+ *
+ * @param {StepRequest} step
+ * @returns {QueueName | undefined}
+ */
+function queueNameOf({ kind, body, row, wakeAt }) {
+  if (row === undefined) return "new";
+  if (hasResult(row)) return "finished";
+  if (body !== undefined) return row.status === "running" ? "ready" : undefined;
+  // A resume removes the timeout of a call, and the next turn sets it again.
+  const lacksTimeout = kind === "call" && row.wakeAt === undefined && wakeAt !== undefined;
+  return (row.status === "sleeping" || row.status === "waiting") && !lacksTimeout ? /** @type {QueueName} */ (kind) : undefined;
+}
+
+/**
+ * Returns the index that an entry has in a queue, or would have.
+ *
+ * @param {Entry[]} queue
+ * @param {Entry} entry
+ */
+function indexIn(queue, { rank, position }) {
+  let [low, high] = [0, queue.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    const other = /** @type {Entry} */ (queue[middle]);
+    if (other.rank < rank || (other.rank === rank && other.position < position)) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/** @param {Entry} entry */
+function dequeue(entry) {
+  entry.queue?.splice(indexIn(entry.queue, entry), 1);
+  entry.queue = undefined;
+}
 
 export class PendingSteps {
-  /** @type {Map<StepRequest, Delivery>} In the order in which they started. */
-  #deliveries = new Map();
-  /** @type {Set<StepRequest>} The bodies that are ready. Only the first can change. */
-  #queue = new Set();
+  /** @type {Map<StepRequest, Entry>} In the order in which they started. */
+  #entries = new Map();
+  /** @type {Record<QueueName, Entry[]>} */
+  #queues = { new: [], finished: [], ready: [], sleep: [], wait: [], call: [] };
+  /** @type {Set<Entry>} The entries that are in no queue, and those whose rows may have changed. */
+  #visited = new Set();
   /** @type {Set<StepRequest>} */
-  #others = new Set();
+  #sleepsAndWaits = new Set();
+  /** @type {Map<string, Entry>} By the name of the signal. */
+  #waits = new Map();
+  /** @type {Map<number, Entry>} The calls that have been queued, by the index of their row. */
+  #calls = new Map();
   #count = 0;
 
   get size() {
-    return this.#deliveries.size;
+    return this.#entries.size;
+  }
+
+  /** Whether `active` omits any wait. */
+  get hasSeveralWaits() {
+    return this.#waits.size > 1;
   }
 
   /** @param {StepRequest} step */
   has(step) {
-    return this.#deliveries.has(step);
+    return this.#entries.has(step);
+  }
+
+  /** @param {string} signal */
+  hasWaitFor(signal) {
+    return this.#waits.has(signal);
   }
 
   /**
@@ -31,8 +96,13 @@ export class PendingSteps {
    * @param {StepRequest} step
    */
   add(step) {
-    this.#others.add(step);
-    return new Promise((resolve, reject) => this.#deliveries.set(step, { resolve, reject, position: this.#count++ }));
+    const { promise, resolve, reject } = Promise.withResolvers();
+    const entry = { step, resolve, reject, position: this.#count++, queue: undefined, rank: 0 };
+    this.#entries.set(step, entry);
+    this.#visited.add(entry);
+    if (isWait(step)) this.#sleepsAndWaits.add(step);
+    if (step.kind === "wait") this.#waits.set(step.name, entry);
+    return promise;
   }
 
   /**
@@ -41,30 +111,74 @@ export class PendingSteps {
    * @param {StepRequest} step
    */
   take(step) {
-    const delivery = this.#deliveries.get(step);
-    this.#deliveries.delete(step);
-    this.#others.delete(step);
-    return delivery;
+    const entry = /** @type {Entry} */ (this.#entries.get(step));
+    dequeue(entry);
+    this.#entries.delete(step);
+    this.#visited.delete(entry);
+    this.#sleepsAndWaits.delete(step);
+    if (step.kind === "wait") this.#waits.delete(step.name);
+    return entry;
   }
 
   all() {
-    return [...this.#deliveries.keys()];
+    return [...this.#entries.keys()];
   }
 
-  /** Like `all`, but without the bodies that are queued behind another. */
-  active() {
-    const [head] = this.#queue;
-    if (head !== undefined && !isReady(head)) {
-      this.#queue.delete(head);
-      this.#others.add(head);
-    }
-    for (const step of this.#others) {
-      if (!isReady(step)) continue;
-      this.#others.delete(step);
-      this.#queue.add(step);
-    }
-    const [next] = this.#queue;
-    const positionOf = (/** @type {StepRequest} */ step) => this.#deliveries.get(step)?.position ?? 0;
-    return [...this.#others, ...(next === undefined ? [] : [next])].sort((one, other) => positionOf(one) - positionOf(other));
+  /** Returns the rows of all sleeps and waits. */
+  waitRows() {
+    const rows = [];
+    for (const { row } of this.#sleepsAndWaits) if (row !== undefined) rows.push(row);
+    return rows;
+  }
+
+  /**
+   * Like `all`, but with only the head of each queue. A caller may change only rows that it has just got from this object.
+   *
+   * @param {number} newCount The most steps to return that have no row yet.
+   */
+  active(newCount = 1) {
+    for (const entry of this.#visited) this.#enqueue(entry);
+    for (const entry of this.#queues.new.slice(0, newCount)) this.#visited.add(entry);
+    for (const [head] of Object.values(this.#queues)) if (head !== undefined) this.#visited.add(head);
+    return [...this.#visited].sort((one, other) => one.position - other.position).map(({ step }) => step);
+  }
+
+  /** @param {string} signal */
+  waitFor(signal) {
+    return this.#visit(this.#waits.get(signal));
+  }
+
+  /** @param {number} index The index of the call's row. */
+  call(index) {
+    this.active();
+    return this.#visit(this.#calls.get(index));
+  }
+
+  overdueWaits() {
+    this.active();
+    const { wait } = this.#queues;
+    const count = wait.findIndex(({ rank }) => rank > Date.now());
+    return wait.slice(0, count < 0 ? wait.length : count).flatMap((entry) => this.#visit(entry) ?? []);
+  }
+
+  /** @param {Entry | undefined} entry */
+  #visit(entry) {
+    if (entry === undefined || !this.#entries.has(entry.step)) return undefined;
+    this.#visited.add(entry);
+    return entry.step;
+  }
+
+  /** @param {Entry} entry */
+  #enqueue(entry) {
+    const [name, { row }] = [queueNameOf(entry.step), entry.step];
+    if (name === undefined) return dequeue(entry);
+    this.#visited.delete(entry);
+    const queue = this.#queues[name];
+    const rank = name === "finished" ? (row?.order ?? -1) : (row?.wakeAt ?? Infinity);
+    if (entry.queue === queue && entry.rank === rank) return;
+    dequeue(entry);
+    Object.assign(entry, { queue, rank });
+    queue.splice(indexIn(queue, entry), 0, entry);
+    if (name === "call" && row !== undefined) this.#calls.set(row.index, entry);
   }
 }

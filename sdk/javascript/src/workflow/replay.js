@@ -4,6 +4,7 @@ import { CallSeries, whenIdle } from "../call.js";
 import { context } from "../context.js";
 import { StepError } from "./errors.js";
 import * as journal from "./journal.js";
+import { hasResult } from "./journal.js";
 import { STEPS_MAX } from "./limits.js";
 import { PendingSteps } from "./pending-steps.js";
 import { onRaceEnd } from "./races.js";
@@ -35,9 +36,6 @@ const identityOf = ({ name, count }) => `${count}:${name}`;
 
 /** Stops the caller without an exception, so that no `catch` or `finally` block runs. */
 export const never = () => new Promise(() => {});
-
-/** @param {StepRecord | undefined} row */
-const hasResult = (row) => row?.status === "completed" || row?.status === "failed";
 
 /** @param {StepRecord} row */
 function mustBeReached(row) {
@@ -151,6 +149,19 @@ export class Replay {
     return Object.assign(promise, { constructor: undefined, then });
   }
 
+  /**
+   * Takes over the row of a call that a reply has finished. Returns false if the code does not await it.
+   *
+   * @param {StepRecord} stored
+   */
+  finishCall(stored) {
+    const row = this.pending.call(stored.index)?.row;
+    if (row === undefined) return false;
+    delete row.wakeAt;
+    Object.assign(row, stored);
+    return true;
+  }
+
   /** @param {StepDefinition} definition */
   compensate(definition) {
     const request = this.#match(definition);
@@ -188,7 +199,7 @@ export class Replay {
       this.stop(`the journal has ${labelOf(row)} where this version calls ${labelOf(definition)}: give the step a new name, or deploy the version that ran it`, "diverged");
     } else if (row === undefined && ++this.#stepCount > STEPS_MAX) {
       this.stop(`${labelOf(definition)} exceeds the limit of ${STEPS_MAX} steps in a run: do more work in each step, or continue in a run with another key`);
-    } else if (kind === "wait" && [...this.pending.active(), ...this.#unread].some((other) => other.kind === kind && other.name === name)) {
+    } else if (kind === "wait" && (this.pending.hasWaitFor(name) || [...this.#unread].some((other) => other.name === name))) {
       this.stop(`two steps wait for the signal "${name}". A wait that loses a race still takes the next signal: keep its promise, or use its timeout option`);
     } else {
       if (row !== undefined) this.unreached.delete(row);
@@ -202,7 +213,7 @@ export class Replay {
   #deliver(request) {
     const [promise, row] = [this.pending.take(request), /** @type {StepRecord} */ (request.row)];
     if (row.timedOut) this.#unread.delete(request);
-    if (row.status === "completed") promise?.resolve(journal.readOutput(row.index));
-    else promise?.reject(new StepError(row));
+    if (row.status === "completed") promise.resolve(journal.readOutput(row.index));
+    else promise.reject(new StepError(row));
   }
 }

@@ -34,6 +34,14 @@ export function oldest(name) {
   return undefined;
 }
 
+/** Returns the name of each signal, oldest first. */
+export function names() {
+  if (count() === 0) return [];
+  const keys = Array.from(state.scan({ prefix: SIGNALS }), (row) => row.keyText());
+  keys.sort((one, other) => Number(one.slice(-DIGITS)) - Number(other.slice(-DIGITS)));
+  return keys.map((key) => key.slice(SIGNALS.length, -DIGITS - 1));
+}
+
 /**
  * @param {string} name
  * @param {Uint8Array} json

@@ -1,5 +1,7 @@
 // One turn of a run: advances the steps that `run` awaits, executes at most one body, and schedules the next turn.
 
+/// <reference lib="es2023.array" />
+
 import { Failed, Failure } from "../failure.js";
 import { log } from "../log.js";
 import { place } from "../place.js";
@@ -38,6 +40,8 @@ export class Turn {
   /** The numbers of steps that this turn has started, and of sleeps and waits that it has completed. */
   #starts = 0;
   #waits = 0;
+  /** @type {string[] | undefined} The names of the pending signals, once the turn has had several waits. */
+  #signalNames;
 
   /**
    * @param {import("../class/session.js").Session} session
@@ -79,7 +83,7 @@ export class Turn {
     // A mistake with a value that escaped from a body does not recur in a replay.
     if (this.#run.stall?.code === "mistake" && this.#run.version === place().version) return { stall: this.#run.stall };
     if (replay.end !== undefined) return "error" in replay.end ? this.#endWithError(replay.end.error) : this.#endWithResult(replay.end.result);
-    const pending = replay.pending.active();
+    const pending = replay.pending.active(STARTS_PER_TURN_MAX + 1);
     const problem = this.#findMissingAwait() ?? this.#findStalledStep(pending) ?? this.#checkJournal();
     if (problem !== undefined) return problem;
 
@@ -227,7 +231,7 @@ export class Turn {
    */
   #completeWait(pending) {
     let signalled, due;
-    for (const { row } of pending.filter(({ kind }) => kind === "wait" || kind === "sleep")) {
+    for (const { row } of [...pending.filter(({ row }) => journal.isWait(row)), ...this.#signalledWait()]) {
       const signal = row.kind === "wait" ? signals.oldest(row.name) : undefined;
       if (signal !== undefined && signal.number < (signalled?.signal.number ?? Infinity)) signalled = { row, signal };
       if ((row.wakeAt ?? Infinity) < (due?.wakeAt ?? Date.now() + 1)) due = row;
@@ -238,6 +242,15 @@ export class Turn {
     else if (row.kind === "wait") row.timedOut = true;
     this.#finish(row, "completed");
     return true;
+  }
+
+  /** Returns the wait with the oldest signal, in case it is not active. The caller must complete it. */
+  #signalledWait() {
+    const { pending } = this.#replay;
+    if (pending.hasSeveralWaits) this.#signalNames ??= signals.names();
+    const names = this.#signalNames ?? [];
+    const index = names.findIndex((name) => pending.hasWaitFor(name));
+    return index < 0 ? [] : /** @type {StartedStep[]} */ (names.splice(index, 1).map((name) => pending.waitFor(name)));
   }
 
   /**
@@ -296,8 +309,8 @@ export class Turn {
 
   /** Delays the timeouts that have passed during a body, because a timely signal may be queued behind this turn. */
   #extendWaits() {
-    for (const { row } of this.#replay.pending.active()) {
-      if (row?.kind !== "wait" || row.extended || (row.wakeAt ?? Infinity) > Date.now()) continue;
+    for (const { row } of this.#replay.pending.overdueWaits()) {
+      if (row === undefined || row.extended) continue;
       this.#write(Object.assign(row, { wakeAt: Date.now() + SIGNAL_GRACE_MS, extended: true }));
     }
   }
@@ -366,15 +379,19 @@ export class Turn {
   /** @param {Suspension} suspension */
   #suspend({ pending, until }) {
     const run = this.#run;
-    const rows = pending.flatMap(({ row }) => row ?? []);
-    const current = rows.find(({ kind }) => kind === "do") ?? rows.find(({ status }) => status === "waiting") ?? rows[0];
+    const active = pending.flatMap(({ row }) => row ?? []);
+    const body = active.find(({ kind }) => kind === "do" || kind === "compensation");
+    const call = active.find(({ kind }) => kind === "call");
+    const rows = run.compensating ? [] : this.#replay.pending.waitRows();
+    if (call !== undefined) rows.splice(rows.findLastIndex(({ index }) => index < call.index) + 1, 0, call);
+    const current = body ?? rows.find(({ status }) => status === "waiting") ?? rows[0];
     const isIdle = until > 0 && (current?.status === "sleeping" || current?.status === "waiting");
     if (!run.compensating) run.status = isIdle ? /** @type {"sleeping" | "waiting"} */ (current.status) : "running";
     if (current !== undefined) run.stepIndex = current.index;
     delete run.stall;
     delete run.pending;
-    const waits = rows.filter((row) => row === current || row.kind !== "do");
-    if (waits.length > 1) run.pending = waits.map(({ index }) => index);
+    if (body !== undefined) rows.push(body);
+    if (rows.length > 1) run.pending = journal.pendingIndexes(rows);
     journal.writeRun(run);
     journal.scheduleTurn(run, until);
   }

@@ -26,7 +26,7 @@ OUTCOME_HEADER = "shardloom-outcome"
 RESIDENT_HEADER = "shardloom-resident"
 PROMOTED_HEADER = "shardloom-promoted"
 #: The calls that share a Python object on a promoted instance.
-_TURN_METHODS = ("$turn", "$compensate")
+_TURN_METHODS = ("$turn", "$compensate", "$reply")
 
 
 class _Denied(Failed):

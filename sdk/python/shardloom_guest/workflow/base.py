@@ -198,8 +198,10 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
 
     def _shardloom_reply(self, ticket: str, outcome: dict[str, Any]) -> None:
         if (journal := self._shardloom_journal("a reply", writes=True)) and self.sender:
-            self._shardloom_drop_replay()
-            receive_reply(journal, self.sender, ticket, outcome)
+            replay = self._shardloom_replay
+            index = receive_reply(replay.journal if replay else journal, self.sender, ticket, outcome)
+            if replay is None or index is None or replay.pending.call(index) is None:
+                self._shardloom_drop_replay()
 
     def _shardloom_turn(self) -> str | None:
         journal, context = self._shardloom_journal("a turn", writes=True), context_of(self)

@@ -29,14 +29,20 @@ def send_call(journal: Journal, row: StepStatus, call: StepCall) -> None:
     journal.write_step(row)
 
 
-def receive_reply(journal: Journal, sender: Sender, ticket: str, outcome: dict[str, Any]) -> None:
-    """Finishes the step that expects this reply from this sender, if there is one."""
+def receive_reply(journal: Journal, sender: Sender, ticket: str, outcome: dict[str, Any]) -> int | None:
+    """Finishes the step that expects this reply from this sender, if there is one.
+
+    Returns its index if the run continues, and no other step has changed.
+    """
     target = {"workload": sender.workload, "key": sender.key}
-    row = next((row for row in journal.steps if _ticket(journal, row) == ticket), None)
-    if row is None or row["status"] != "waiting" or row.get("target") != target:
-        return
+    index = ticket.removeprefix(f"{journal.run['id']}:").partition(":")[0]
+    row = journal.find_step(int(index)) if index.isdecimal() else None
+    if row is None or _ticket(journal, row) != ticket:
+        return None
+    if row["status"] != "waiting" or row.get("target") != target:
+        return None
+    is_only_change = not journal.is_finished and not journal.expire_waits()
     if not journal.is_finished:
-        journal.expire_waits()
         journal.run["status"] = "running"
         journal.schedule(0)
     if "result" in outcome:
@@ -46,6 +52,7 @@ def receive_reply(journal: Journal, sender: Sender, ticket: str, outcome: dict[s
         row["cause"] = {field: shorten(text) for field, text in error.items()}
     journal.finish_step(row, "failed" if error else "completed")
     journal.write_run()
+    return row["index"] if is_only_change else None
 
 
 def _ticket(journal: Journal, row: StepStatus) -> str:

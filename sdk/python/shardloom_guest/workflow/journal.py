@@ -25,6 +25,9 @@ STATUS_EVENT = "status"
 
 #: The fields of a run's row that its status omits. Only older libraries write `hasStalled`.
 PROGRESS_FIELDS = ("stepIndex", "pending", "completions", "hasStalled", "skipUnreached")
+#: A longer `pending` starts with the sleep or wait that is due first, so that a signal or a reply reads only
+#: that row.
+UNORDERED_PENDING_MAX = 8
 
 
 def now_ms() -> int:
@@ -66,6 +69,18 @@ class Journal:
         is_stuck = self._needs_timer() if timer is None else timer.due_at is None and self.is_active
         return is_stuck or "stall" in self.run
 
+    def find_step(self, index: int) -> StepStatus | None:
+        """Reads one step, unless all are in memory."""
+        if not 0 <= index < self._count_steps():
+            return None
+        return self.steps[index] if "steps" in vars(self) else _read_step(index)
+
+    def _count_steps(self) -> int:
+        if "steps" in vars(self):
+            return len(self.steps)
+        last = next(iter(state.scan(prefix=STEPS, reverse=True, limit=1)), None)
+        return 0 if last is None else int(last.key[len(STEPS) :]) + 1
+
     def write_step(self, step: StepStatus) -> None:
         self.has_written = True
         row = {field: value for field, value in step.items() if field != "index"}
@@ -74,8 +89,8 @@ class Journal:
     def finish_step(self, step: StepStatus, status: Literal["completed", "failed", "cancelled"]) -> None:
         """The caller must store the run."""
         remove_fields(step, "wakeAt", "stall", *(["error"] if status == "completed" else []))
-        if status != "cancelled" and len(self.steps) > step["index"] + 1:
-            step["rowCount"] = len(self.steps)
+        if status != "cancelled" and (row_count := self._count_steps()) > step["index"] + 1:
+            step["rowCount"] = row_count
         step["status"], step["finishedAt"] = status, now_ms()
         step["order"] = self.run.get("completions", 0)
         self.run["completions"] = step["order"] + 1
@@ -100,10 +115,27 @@ class Journal:
         indexes = [] if index is None else pending if index in pending else [index]
         return [step for step in map(_read_step, indexes) if step["status"] not in FINISHED]
 
+    def set_pending(self, steps: list[StepStatus]) -> None:
+        """The caller must store the run."""
+        indexes = [step["index"] for step in steps]
+        if len(steps) > UNORDERED_PENDING_MAX and (waits := list(filter(_is_wait, steps))):
+            first = min(waits, key=lambda step: step.get("wakeAt", math.inf))["index"]
+            indexes.remove(first)
+            indexes.insert(0, first)
+        self.run["pending"] = indexes
+
+    def _may_have_overdue_wait(self) -> bool:
+        pending = self.run.get("pending", [])
+        if len(pending) <= UNORDERED_PENDING_MAX:
+            return True
+        first = _read_step(pending[0])
+        return _is_wait(first) and (first["status"] in FINISHED or first.get("wakeAt", math.inf) <= now_ms())
+
     def expire_waits(self) -> bool:
         """Ends overdue sleeps and waits, so that a signal or a reply that arrives now comes after them."""
-        pending = [] if self.run["status"] == "sleeping" else self._pending_steps()
-        waits = [step for step in pending if step["kind"] in ("sleep", "wait")]
+        if self.run["status"] == "sleeping" or not self._may_have_overdue_wait():
+            return False
+        waits = list(filter(_is_wait, self._pending_steps()))
         overdue = [step for step in waits if step.get("wakeAt", math.inf) <= now_ms()]
         if not overdue or any(map(_has_signal, waits)):
             return False
@@ -183,6 +215,10 @@ class Journal:
 
 def _timer() -> timers.Timer | None:
     return next((timer for timer in timers.all() if timer.name == TIMER), None)
+
+
+def _is_wait(step: StepStatus) -> bool:
+    return step["kind"] in ("sleep", "wait")
 
 
 def _has_signal(step: StepStatus) -> bool:

@@ -1,24 +1,39 @@
 """The steps that `run` awaits.
 
-Bodies run one at a time, so the ready ones are kept in a queue, and a turn visits only its head.
+Most of them wait in a queue of which only the head can be next, so the work of a turn does not grow with
+their number.
 """
 
 from __future__ import annotations
 
 import asyncio
-from collections import deque
+import math
+from bisect import bisect_left, insort
 from dataclasses import dataclass
-from itertools import count
+from itertools import count, islice, takewhile
 from typing import TYPE_CHECKING
 
 if TYPE_CHECKING:
     from .replay import StepRequest
 
 
-@dataclass(frozen=True)
-class _Delivery:
+@dataclass(eq=False)
+class _Entry:
+    step: StepRequest
     future: asyncio.Future[None]
+    #: The number of steps that started before it.
     position: int
+    queue: list[_Entry] | None = None
+    #: Its order in that queue.
+    rank: float = 0
+
+    def order(self) -> tuple[float, int]:
+        return self.rank, self.position
+
+    def dequeue(self) -> None:
+        if self.queue is not None:
+            del self.queue[bisect_left(self.queue, self.order(), key=_Entry.order)]
+            self.queue = None
 
 
 class PendingSteps:
@@ -26,42 +41,116 @@ class PendingSteps:
 
     def __init__(self) -> None:
         #: In the order in which they started.
-        self._deliveries: dict[StepRequest, _Delivery] = {}
-        #: The bodies that are ready. Only the first can change.
-        self._queue: deque[StepRequest] = deque()
-        self._others: list[StepRequest] = []
+        self._entries: dict[StepRequest, _Entry] = {}
+        self._queues: dict[str, list[_Entry]] = {
+            name: [] for name in ("new", "finished", "ready", "sleep", "wait", "call")
+        }
+        #: The entries that are in no queue, and those whose rows may have changed.
+        self._visited: set[_Entry] = set()
+        self._sleeps_and_waits: dict[StepRequest, asyncio.Future[None]] = {}
+        #: By the name of the signal.
+        self._waits: dict[str, _Entry] = {}
+        #: The calls that have been queued, by the index of their row.
+        self._calls: dict[int, _Entry] = {}
         self._positions = count()
 
     def __bool__(self) -> bool:
-        return bool(self._deliveries)
+        return bool(self._entries)
+
+    @property
+    def has_several_waits(self) -> bool:
+        """Whether `active` may omit a wait."""
+        return len(self._waits) > 1
 
     def add(self, step: StepRequest, future: asyncio.Future[None]) -> None:
-        self._deliveries[step] = _Delivery(future, next(self._positions))
-        self._others.append(step)
+        entry = self._entries[step] = _Entry(step, future, next(self._positions))
+        self._visited.add(entry)
+        if step.kind in ("sleep", "wait"):
+            self._sleeps_and_waits[step] = future
+        if step.kind == "wait":
+            self._waits[step.name] = entry
 
     def deliver(self, step: StepRequest) -> None:
         """Removes a step that has finished, and wakes its task."""
-        self._others.remove(step)
-        self._deliveries.pop(step).future.set_result(None)
+        entry = self._entries[step]
+        self._remove(entry)
+        entry.future.set_result(None)
 
     def all(self) -> list[StepRequest]:
-        return [step for step, delivery in self._deliveries.items() if not delivery.future.cancelled()]
+        return [step for step, entry in self._entries.items() if not entry.future.cancelled()]
 
-    def active(self) -> list[StepRequest]:
-        """Like `all`, but without the bodies that are queued behind another."""
-        while self._queue and not self._is_ready(self._queue[0]):
-            self._others.append(self._queue.popleft())
-        steps, self._others = self._others, []
-        for step in steps:
-            if self._deliveries[step].future.cancelled():
-                del self._deliveries[step]
-            elif self._is_ready(step):
-                self._queue.append(step)
-            else:
-                self._others.append(step)
-        first = [self._queue[0]] if self._queue else []
-        return sorted(self._others + first, key=lambda step: self._deliveries[step].position)
+    def sleeps_and_waits(self) -> list[StepRequest]:
+        return [step for step, future in self._sleeps_and_waits.items() if not future.cancelled()]
 
-    def _is_ready(self, step: StepRequest) -> bool:
-        is_running = step.body is not None and step.row is not None and step.row["status"] == "running"
-        return is_running and not self._deliveries[step].future.cancelled()
+    def active(self, new_count: int = 1) -> list[StepRequest]:
+        """Like `all`, but with only the head of each queue, and up to `new_count` steps that have no row.
+
+        A caller may change only rows that it has just got from this object.
+        """
+        for entry in list(self._visited):
+            self._enqueue(entry)
+        for queue in self._queues.values():
+            while queue and queue[0].future.cancelled():
+                self._remove(queue[0])
+            self._visited.update(queue[:1])
+        live = (entry for entry in self._queues["new"] if not entry.future.cancelled())
+        self._visited.update(islice(live, new_count))
+        return [entry.step for entry in sorted(self._visited, key=lambda entry: entry.position)]
+
+    def wait_for(self, signal: str) -> StepRequest | None:
+        return self._visit(self._waits.get(signal))
+
+    def call(self, index: int) -> StepRequest | None:
+        self.active()
+        return self._visit(self._calls.get(index))
+
+    def overdue_waits(self, now_ms: int) -> list[StepRequest]:
+        self.active()
+        overdue = takewhile(lambda entry: entry.rank <= now_ms, self._queues["wait"])
+        return [step for step in map(self._visit, overdue) if step]
+
+    def _visit(self, entry: _Entry | None) -> StepRequest | None:
+        if entry is None or entry.future.done():
+            return None
+        self._visited.add(entry)
+        return entry.step
+
+    def _remove(self, entry: _Entry) -> None:
+        entry.dequeue()
+        self._visited.discard(entry)
+        del self._entries[entry.step]
+        self._sleeps_and_waits.pop(entry.step, None)
+        if self._waits.get(entry.step.name) is entry:
+            del self._waits[entry.step.name]
+
+    def _enqueue(self, entry: _Entry) -> None:
+        if entry.future.cancelled():
+            return self._remove(entry)
+        name, row = _queue_name(entry.step), entry.step.row
+        if name is None:
+            return entry.dequeue()
+        self._visited.discard(entry)
+        queue = self._queues[name]
+        rank: float = 0
+        if row is not None:
+            rank = row.get("order", -1) if name == "finished" else row.get("wakeAt", math.inf)
+        if entry.queue is not queue or entry.rank != rank:
+            entry.dequeue()
+            entry.queue, entry.rank = queue, rank
+            insort(queue, entry, key=_Entry.order)
+        if name == "call" and row is not None:
+            self._calls[row["index"]] = entry
+
+
+def _queue_name(step: StepRequest) -> str | None:
+    """Returns None for a step that each turn must look at."""
+    if step.row is None:
+        return "new"
+    status = step.row["status"]
+    if status in ("completed", "failed"):
+        return "finished"
+    if step.body is not None:
+        return "ready" if status == "running" else None
+    # A resume removes the timeout of a call, and the next turn sets it again.
+    lacks_timeout = step.kind == "call" and "wakeAt" not in step.row and step.wake_at is not None
+    return step.kind if status in ("sleeping", "waiting") and not lacks_timeout else None

@@ -198,7 +198,6 @@ class Replay:
         self._counts[name] += 1
         request.row = row = self._stored.get((name, request.count))
         self._step_count += row is None
-        others = self.pending.active() if kind == "wait" else []
         if row and row["kind"] != kind:
             self.stop(
                 f'the step "{name}" is a {kind} in this version, but a {row["kind"]} in the journal: '
@@ -207,7 +206,7 @@ class Replay:
             )
         elif self._step_count > STEPS_MAX:
             self.stop(f"a run can have at most {STEPS_MAX} steps: continue in a new run")
-        elif any((other.kind, other.name) == (kind, name) for other in others):
+        elif kind == "wait" and self.pending.wait_for(name):
             self.stop(f'two steps wait for the signal "{name}": cancel the task of a wait that loses a race')
         elif row:
             self.unreached.pop(row["index"], None)

@@ -25,6 +25,12 @@ def oldest(name: str) -> state.Row | None:
     return None
 
 
+def names() -> list[str]:
+    """Returns the name of each signal, oldest first."""
+    keys = [row.key for row in state.scan(prefix=SIGNALS)] if count() else []
+    return [key[len(SIGNALS) : -DIGITS - 1].decode() for key in sorted(keys, key=lambda key: key[-DIGITS:])]
+
+
 def number_of(signal: state.Row) -> int:
     return int(signal.key[-DIGITS:])
 

@@ -6,7 +6,8 @@ import builtins
 import math
 from collections.abc import Callable
 from dataclasses import dataclass
-from itertools import dropwhile
+from itertools import chain, dropwhile
+from operator import itemgetter
 from typing import Any
 
 import shardloom_log as log
@@ -63,6 +64,8 @@ class Turn:
         self._is_compensating = "compensating" in self._run
         self._skips_unreached = self._run.pop("skipUnreached", False)
         self._starts = self._waits = 0
+        #: The names of the pending signals, once the turn has had several waits.
+        self._signal_names: list[str] | None = None
 
     def execute(self) -> str | None:
         """Returns the reason if the run has failed or stalled."""
@@ -113,7 +116,7 @@ class Turn:
         if replay.end:
             result, error = replay.end
             return self._end_with_result(result) if error is None else self._end_with_error(error)
-        pending = replay.pending.active()
+        pending = replay.pending.active(STARTS_PER_TURN_MAX + 1)
         self._check_awaits()
         _check_steps(pending)
         self._check_journal()
@@ -248,7 +251,7 @@ class Turn:
 
     def _complete_wait(self, pending: list[StepRequest]) -> bool:
         """Completes the wait with the oldest signal, or else the sleep or wait that was due first."""
-        rows = [row for row in _rows(pending) if row["kind"] in ("sleep", "wait")]
+        rows = [row for row in _rows(pending + self._signalled_wait()) if row["kind"] in ("sleep", "wait")]
         waits = [row for row in rows if row["kind"] == "wait"]
         if signalled := [(row, found) for row in waits if (found := signals.oldest(row["name"]))]:
             row, signal = min(signalled, key=lambda pair: signals.number_of(pair[1]))
@@ -261,6 +264,19 @@ class Turn:
             return False
         self._journal.finish_step(row, "completed")
         return True
+
+    def _signalled_wait(self) -> list[StepRequest]:
+        """Returns the wait with the oldest signal, in case it is not active. The caller must complete it."""
+        pending = self._replay.pending
+        if self._signal_names is None:
+            if not pending.has_several_waits:
+                return []
+            self._signal_names = signals.names()
+        for index, name in enumerate(self._signal_names):
+            if step := pending.wait_for(name):
+                del self._signal_names[index]
+                return [step]
+        return []
 
     def _check_calls(self, pending: list[StepRequest]) -> None:
         """Stalls if a call has timed out, because its outcome is unknown."""
@@ -285,7 +301,7 @@ class Turn:
                 return _Suspension(pending)
             if row["status"] == "running":
                 Attempt(self._context, self._replay, row, body).run()
-                self._extend_waits(pending)
+                self._extend_waits()
                 self._journal.has_written = True
                 return None
         for row, _ in bodies:
@@ -300,10 +316,10 @@ class Turn:
         times = (0 if row["status"] == "running" else row.get("wakeAt", math.inf) for row in _rows(pending))
         return _Suspension(pending, min(times))
 
-    def _extend_waits(self, pending: list[StepRequest]) -> None:
+    def _extend_waits(self) -> None:
         """Delays the timeouts that have passed during a body, because a timely signal may be queued."""
-        for row in _rows(pending):
-            if row["kind"] == "wait" and not row.get("extended") and row.get("wakeAt", math.inf) <= now_ms():
+        for row in _rows(self._replay.pending.overdue_waits(now_ms())):
+            if not row.get("extended"):
                 row["wakeAt"], row["extended"] = now_ms() + SIGNAL_GRACE_MS, True
                 self._journal.write_step(row)
 
@@ -332,16 +348,20 @@ class Turn:
         return message
 
     def _suspend(self, suspension: _Suspension) -> None:
-        run, rows = self._run, _rows(suspension.pending)
+        run = self._run
         remove_fields(run, "stall", "pending")
-        current = min(rows, key=lambda row: (row["kind"] != "do", row["status"] != "waiting"), default=None)
+        body = [step.row for step in suspension.pending if step.body and step.row][:1]
+        call = [step.row for step in suspension.pending if step.call and step.row][:1]
+        waits = [] if self._is_compensating else _rows(self._replay.pending.sleeps_and_waits())
+        rows = sorted(waits + call, key=itemgetter("index"))
+        current = next(chain(body, (row for row in rows if row["status"] == "waiting"), rows), None)
         if current:
             run["stepIndex"] = current["index"]
         if not self._is_compensating:
             status = current["status"] if current and suspension.until > 0 else "running"
             run["status"] = status if status == "sleeping" or status == "waiting" else "running"
-        if len(waits := [row["index"] for row in rows if row is current or row["kind"] != "do"]) > 1:
-            run["pending"] = waits
+        if len(rows + body) > 1:
+            self._journal.set_pending(rows + body)
         self._journal.write_run()
         self._journal.schedule(suspension.until)
 
