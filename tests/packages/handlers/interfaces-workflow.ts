@@ -2,13 +2,18 @@
 
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
+type Shape = "sequence" | "parallel" | "pipelines" | "signals" | "calls" | "sleeps" | "approvals";
+
 export default class Shapes extends Workflow {
-  async run(step: Step, shape: "sequence" | "parallel" | "pipelines" | "signals", count: number) {
+  async run(step: Step, shape: Shape, count: number) {
     const indexes = Array.from({ length: count }, (_, index) => index);
     const work = (index: number) => step.do(`step ${index}`, () => ({ index, name: `item ${index}` }));
     if (shape === "parallel") await Promise.all(indexes.map(work));
     if (shape === "pipelines") await Promise.all(indexes.slice(count / 2).map((index) => work(index).then(() => work(-index))));
     if (shape === "sequence") for (const index of indexes) await work(index);
     if (shape === "signals") for (let taken = 0; taken < count; taken++) await step.waitFor("next");
+    if (shape === "calls") await Promise.all(indexes.map((index) => step.call(`call ${index}`, "interfaces", `${this.key}-${index}`).put(index)));
+    if (shape === "sleeps") await Promise.all(indexes.map((index) => step.sleep(`sleep ${index}`, 2 * index)));
+    if (shape === "approvals") await Promise.all(indexes.map((index) => step.waitFor(`approval ${index}`)));
   }
 }

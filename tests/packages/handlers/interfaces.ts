@@ -29,6 +29,10 @@ export default class Interfaces extends Durable {
     for (let index = 0; index < rows; index++) this.sql.exec("INSERT INTO items(name, price) VALUES (?, ?)", `item ${index}`, index / 4);
   }
 
+  @call insertTogether(rows: number) {
+    this.sql.transaction(() => this.insert(rows));
+  }
+
   @query select() {
     return this.sql.exec("SELECT * FROM items").toArray();
   }

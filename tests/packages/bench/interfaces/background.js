@@ -33,6 +33,7 @@ const workflow = (shape) => (client, key, count) => {
   const start = async () => {
     await run.start(shape, count);
     if (shape === "signals") await repeat(count, () => run.signal("next"));
+    if (shape === "approvals") await repeat(count, (index) => run.signal(`approval ${count - 1 - index}`));
   };
   return finish(run.status, start, (status) => status?.status === "completed");
 };
@@ -44,4 +45,7 @@ export const cases = [
   withWrites("Workflow: steps in Promise.all (100)", 100, workflow("parallel")),
   withWrites("Workflow: pairs of steps in Promise.all (100)", 100, workflow("pipelines")),
   withWrites("Workflow: signals (100)", 100, workflow("signals")),
+  withWrites("Workflow: calls in Promise.all (100)", 100, workflow("calls")),
+  withWrites("Workflow: sleeps in Promise.all (100)", 100, workflow("sleeps")),
+  withWrites("Workflow: waits in Promise.all (100)", 100, workflow("approvals")),
 ];

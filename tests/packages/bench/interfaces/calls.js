@@ -43,6 +43,9 @@ const JOBS = {
   async "HTTP: insert SQL rows, 20 times (1,000)"(origin, key, scale) {
     return () => repeat(20, () => call(origin, key, "insert", 1000 * scale));
   },
+  async "HTTP: insert SQL rows in a transaction, 20 times (1,000)"(origin, key, scale) {
+    return () => repeat(20, () => call(origin, key, "insertTogether", 1000 * scale));
+  },
   async "HTTP: select SQL rows, 20 times (1,000)"(origin, key, scale) {
     await call(origin, key, "insert", 1000 * scale);
     return () => repeat(20, () => query(origin, key, "select"));

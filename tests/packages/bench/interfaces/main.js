@@ -1,5 +1,6 @@
 // Times common jobs through each interface on one node, beside a baseline, at a usual size and at ten times that size.
-// The usual size is in parentheses in each name. Needs Linux, curl, tar, Python and the sqlite3 shell.
+// The usual size is in parentheses in each name. Needs Linux, curl, tar, the sqlite3 shell, Python with componentize-py,
+// and the guests and examples that `cargo xtask check` builds.
 //
 //     node bench/interfaces/main.js [PATTERN]
 
@@ -16,6 +17,7 @@ import * as background from "./background.js";
 import * as calls from "./calls.js";
 import * as clients from "./clients.js";
 import * as databases from "./databases.js";
+import * as dev from "./dev.js";
 import { WORKLOAD } from "./http.js";
 import { measure } from "./meter.js";
 import * as operator from "./operator.js";
@@ -24,12 +26,13 @@ import * as operator from "./operator.js";
  * @typedef {object} Case
  * @property {string} name
  * @property {string} baseline
- * @property {(context: object) => Promise<{ ours(): unknown, theirs(): unknown }>} prepare Returns the two jobs.
+ * @property {(context: object) => Promise<{ ours(): unknown, theirs(): unknown, server?: number }>} prepare Returns the two jobs,
+ * and the ID of the process that serves ours if that is not the node.
  */
 
 const pattern = new RegExp(process.argv[2] ?? "", "i");
 // A backup covers the whole cluster, so it comes before the other jobs have stored anything.
-const cases = [operator, calls, background, clients, databases].flatMap((area) => area.cases).filter(({ name }) => pattern.test(name));
+const cases = [operator, calls, background, clients, databases, dev].flatMap((area) => area.cases).filter(({ name }) => pattern.test(name));
 const directory = mkdtempSync(join(tmpdir(), "shardloom-interfaces-"));
 const node = await TestNode.start(1, PATIENT_DEPLOYS);
 const plain = fork(join(import.meta.dirname, "plain-server.js"), [join(directory, "plain.db")]);
@@ -43,7 +46,7 @@ async function measureCase({ prepare, baseline }, shared, scale) {
   mkdirSync(path(""));
   cleanup.defer(() => rmSync(path(""), { recursive: true }));
   const jobs = await prepare({ ...shared, key, path, scale, cleanup });
-  const ours = await measure(node.cluster.pid(0), jobs.ours);
+  const ours = await measure(jobs.server ?? node.cluster.pid(0), jobs.ours);
   return { ours, theirs: await measure(baseline.startsWith("Node.js") ? plain.pid : node.cluster.pid(0), jobs.theirs) };
 }
 
@@ -53,9 +56,9 @@ const ratio = (one, other) => (other === 0 ? "" : (one / other).toFixed(1));
 try {
   const [plainOrigin] = await once(plain, "message");
   const cli = (...words) => node.cluster.command(...words);
-  const component = (await node.deploy(WORKLOAD, "handlers/interfaces.ts", "--callers", "open")).path;
+  const component = (await node.deploy(WORKLOAD, "handlers/interfaces.ts", "--callers", "open", "--grant", "call:shapes")).path;
   await cli("deploy", component, "--name", "recorded", "--history", "1h");
-  await node.deploy("shapes", "handlers/interfaces-workflow.ts", "--callers", "open");
+  await node.deploy("shapes", "handlers/interfaces-workflow.ts", "--callers", "open", "--grant", `call:${WORKLOAD}`);
   const run = (program, ...words) => promisify(execFile)(program, words);
   const shared = { node, origin: node.url(""), token: node.cluster.token, plainOrigin, component, cli, run };
 

@@ -32,6 +32,7 @@ const methods = {
   fill: (key, rows) => inTransaction(rows, (index) => write.run(key, `row/${index}`, JSON.stringify({ name: `item ${index}`, price: index / 4 }))),
   rows: (key) => read.all(key, "row/*").map((row) => [row.key, JSON.parse(row.value)]),
   insert: (key, rows) => inTransaction(rows, (index) => insert.run(key, `item ${index}`, index / 4)),
+  insertTogether: (key, rows) => methods.insert(key, rows),
   select: (key) => select.all(key),
 };
 
