@@ -93,9 +93,9 @@ pub struct Deploy {
     canary: Option<CanaryShare>,
     /// Allow only nodes with this label to own shards. Can be repeated.
     ///
-    /// The requirement affects all workloads, because all workloads use the same shards. The command says how
-    /// many shards will move, and asks for confirmation in a terminal. Nodes without the label can still hold
-    /// replicas.
+    /// The requirement affects all workloads in the same pools, which share their shards. The command says
+    /// how many shards will move, and asks for confirmation in a terminal. Nodes without the label can still
+    /// hold replicas.
     #[arg(long, value_name = "KEY=VALUE", value_parser = parse_key_value, conflicts_with = "canary")]
     require_label: Vec<(String, String)>,
     /// Remove all rules of this kind that earlier deploys have set. Can be repeated.
