@@ -93,7 +93,14 @@ pub fn select(
         if time < head.floor.since.max(coverage.cutoff(now)) {
             return Err(HistoryError::TooOld);
         }
-        let mut undone = points.iter().skip_while(|(_, point)| point.interval.end <= time).map(start_of);
+        // A point's writes also end when the next point starts.
+        let has_ended = |index: usize| {
+            let interval = &points[index].1.interval;
+            let next_start = points.get(index + 1).map(|(_, next)| next.interval.start);
+            interval.end <= time || next_start.is_some_and(|start| (interval.start..=time).contains(&start))
+        };
+        let ended_count = (0..points.len()).take_while(|index| has_ended(*index)).count();
+        let mut undone = points[ended_count..].iter().map(start_of);
         let (number, start) = undone.next().unwrap_or((head.points.end, time));
         if undone.any(|(_, later)| later < start && later + coverage.interval_ms() <= time) {
             return Err(HistoryError::ClockStep);

@@ -248,6 +248,10 @@ proptest! {
                         Ok(state) => {
                             let rows = shard.read_state(state)?;
                             prop_assert!(shard.is_valid_at(&rows, time));
+                            let mut nearer = shard.list().points;
+                            nearer.retain(|point| point.number > state.point && point.unix_ms <= time);
+                            let has_clock_step = !shard.log.is_sorted_by_key(|(write, _)| write.now);
+                            prop_assert!(nearer.is_empty() || has_clock_step);
                             open_reads.push((state, rows));
                         }
                         Err(HistoryError::TooOld) => prop_assert!(Some(time) < shard.list().since_unix_ms),

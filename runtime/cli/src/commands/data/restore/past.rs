@@ -149,8 +149,7 @@ impl PastFlags {
                 durable_objects::check_key(&client, workload, key)?;
             }
             let note = if self.at.is_some() {
-                ". It lacks any writes between that time and the requested one. `shardloom history` may \
-                 list a nearer --point"
+                ". It lacks any writes between that time and the requested one"
             } else {
                 ""
             };
