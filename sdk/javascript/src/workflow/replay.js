@@ -200,7 +200,7 @@ export class Replay {
     } else if (row === undefined && ++this.#stepCount > STEPS_MAX) {
       this.stop(`${labelOf(definition)} exceeds the limit of ${STEPS_MAX} steps in a run: do more work in each step, or continue in a run with another key`);
     } else if (kind === "wait" && (this.pending.hasWaitFor(name) || [...this.#unread].some((other) => other.name === name))) {
-      this.stop(`two steps wait for the signal "${name}". A wait that loses a race still takes the next signal: keep its promise, or use its timeout option`);
+      this.stop(`two steps wait for the signal "${name}". Wait in a loop, or use other names. A wait that loses a race still takes the next signal: keep its promise, or use its timeout option`);
     } else {
       if (row !== undefined) this.unreached.delete(row);
       if (row?.skipped) this.reachedAgain.push(row);

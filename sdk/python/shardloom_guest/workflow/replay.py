@@ -207,7 +207,10 @@ class Replay:
         elif self._step_count > STEPS_MAX:
             self.stop(f"a run can have at most {STEPS_MAX} steps: continue in a new run")
         elif kind == "wait" and self.pending.wait_for(name):
-            self.stop(f'two steps wait for the signal "{name}": cancel the task of a wait that loses a race')
+            self.stop(
+                f'two steps wait for the signal "{name}": wait in a loop, use other names, or cancel the '
+                "task of a wait that loses a race"
+            )
         elif row:
             self.unreached.pop(row["index"], None)
             if "skipped" in row:

@@ -31,7 +31,7 @@ export const cases = Object.entries(SOURCES).map(([language, sourceOf]) => ({
   name: `dev: save a ${language} class (20 methods)`,
   baseline: "shardloom build",
   async prepare({ node, scale, run, cleanup }) {
-    const project = await node.createProject("saved", language, "class");
+    const project = await node.createProject("saved", language, "counter");
     const names = Array.from({ length: 20 * scale }, (_, index) => `set${index}`);
     const url = `http://127.0.0.1:${PORT}/v1/call/saved/key?method=version`;
     const save = (version) => {

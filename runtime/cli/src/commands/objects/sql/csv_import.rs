@@ -116,7 +116,9 @@ pub(super) fn insert(
     let mut columns = Vec::new();
     for (index, name) in file.columns.iter().enumerate() {
         let Some(&(table_index, kind, is_nullable)) = declared.get(&name.to_ascii_lowercase()) else {
-            bail!("the header names the column {name:?}, which the table {table:?} does not have");
+            bail!(
+                "the header names the column {name:?}, which the table {table:?} does not have or generates"
+            );
         };
         if !matches!(kind, ColumnKind::Text | ColumnKind::Untyped) && !has_numbers(index) {
             csv_numbers::check_unambiguous(file, index)?;
@@ -193,6 +195,11 @@ impl Column<'_> {
             return Ok(SqlValue::Integer(integer));
         }
         let Ok(real) = number.parse::<f64>() else {
+            ensure!(
+                self.kind == ColumnKind::Mixed || !cell.is_empty(),
+                "the column {:?} is NOT NULL, but its cell is empty",
+                self.name
+            );
             ensure!(
                 self.kind == ColumnKind::Mixed,
                 "the column {:?} is numeric, but {cell:?} is not a plain number",
