@@ -2,7 +2,11 @@
 
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Shape = "sequence" | "parallel" | "pipelines" | "signals" | "calls" | "sleeps" | "approvals";
+type Shape = "sequence" | "parallel" | "pipelines" | "signals" | "calls" | "sleeps" | "approvals" | "flaky";
+
+function failIf(fails: boolean) {
+  if (fails) throw new Error("try again");
+}
 
 export default class Shapes extends Workflow {
   async run(step: Step, shape: Shape, count: number) {
@@ -11,6 +15,7 @@ export default class Shapes extends Workflow {
     if (shape === "parallel") await Promise.all(indexes.map(work));
     if (shape === "pipelines") await Promise.all(indexes.slice(count / 2).map((index) => work(index).then(() => work(-index))));
     if (shape === "sequence") for (const index of indexes) await work(index);
+    if (shape === "flaky") for (const index of indexes) await step.do("try", { backoff: 1 }, () => failIf(index % 10 === 0 && step.attempt === 1));
     if (shape === "signals") for (let taken = 0; taken < count; taken++) await step.waitFor("next");
     if (shape === "calls") await Promise.all(indexes.map((index) => step.call(`call ${index}`, "interfaces", `${this.key}-${index}`).put(index)));
     if (shape === "sleeps") await Promise.all(indexes.map((index) => step.sleep(`sleep ${index}`, 2 * index)));

@@ -44,6 +44,7 @@ export const cases = [
   withWrites("Workflow: steps in sequence (100)", 100, workflow("sequence")),
   withWrites("Workflow: steps in Promise.all (100)", 100, workflow("parallel")),
   withWrites("Workflow: pairs of steps in Promise.all (100)", 100, workflow("pipelines")),
+  withWrites("Workflow: steps of which a tenth fail once (100)", 100, workflow("flaky")),
   withWrites("Workflow: signals (100)", 100, workflow("signals")),
   withWrites("Workflow: calls in Promise.all (100)", 100, workflow("calls")),
   withWrites("Workflow: sleeps in Promise.all (100)", 100, workflow("sleeps")),

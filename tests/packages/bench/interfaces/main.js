@@ -1,6 +1,6 @@
 // Times common jobs through each interface on one node, beside a baseline, at a usual size and at ten times that size.
 // The usual size is in parentheses in each name. Needs Linux, curl, tar, the sqlite3 shell, Python with componentize-py,
-// and the guests and examples that `cargo xtask check` builds.
+// and the guests and examples of a test build.
 //
 //     node bench/interfaces/main.js [PATTERN]
 
