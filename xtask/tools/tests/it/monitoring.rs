@@ -24,9 +24,11 @@ fn referenced_metrics_exist() {
         let metrics = cluster.admin(0, "GET", "/metrics").send()?.ensure_ok()?.text();
         let samples = metrics.lines().filter(|line| !line.starts_with('#'));
         let names = samples.filter_map(|line| line.split(['{', ' ']).next());
-        // This metric has no series until the first move, and a single node never moves shards.
-        let exported_metrics: BTreeSet<String> =
-            names.chain(["shardloom_moves_total"]).map(str::to_owned).collect();
+        // These have no series until the first move or refusal, and this node has neither.
+        let exported_metrics: BTreeSet<String> = names
+            .chain(["shardloom_moves_total", "shardloom_calls_refused_total"])
+            .map(str::to_owned)
+            .collect();
         let alerts = package("monitoring", "monitoring")?;
         let manual = artefacts::workspace().join("docs/reference/metrics.md");
         for path in [alerts.with_file_name("shardloom-dashboard.json"), alerts, manual] {
