@@ -156,7 +156,8 @@ impl Restore {
                     global,
                     &client,
                     &self.past,
-                    (workload, key),
+                    workload,
+                    key,
                     self.force,
                     PromptMode::detect(self.yes),
                 );

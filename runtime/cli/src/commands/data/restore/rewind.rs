@@ -25,12 +25,13 @@ pub(super) fn rewind(
     global: &Global,
     client: &Client,
     flags: &PastFlags,
-    (workload, key): (&str, &str),
+    workload: &str,
+    key: &str,
     force: bool,
     prompt: PromptMode,
 ) -> anyhow::Result<()> {
-    // During a rolling upgrade, the rows must be downloaded and uploaded. A token for one workload
-    // may not be able to read the status.
+    // During a rolling upgrade, the rows must be downloaded and uploaded. If a scoped token cannot read the
+    // status, assume the current level: a node at an older one rejects the commit.
     let formats = client.read(&STATUS).ok().and_then(|status| status.value.formats);
     let owner_stages = formats.is_none_or(|formats| formats.level >= OWNER_REWINDS.0);
     let selection = if owner_stages { RowSelection::Timers } else { RowSelection::All };
