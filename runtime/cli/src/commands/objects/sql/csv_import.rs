@@ -117,7 +117,7 @@ pub(super) fn insert(
     for (index, name) in file.columns.iter().enumerate() {
         let Some(&(table_index, kind, is_nullable)) = declared.get(&name.to_ascii_lowercase()) else {
             bail!(
-                "the header names the column {name:?}, which the table {table:?} does not have or generates"
+                "the header names the column {name:?}, which is missing from the table {table:?} or is generated"
             );
         };
         if !matches!(kind, ColumnKind::Text | ColumnKind::Untyped) && !has_numbers(index) {
