@@ -228,7 +228,7 @@ fn code_path(cluster: &TestCluster, node: usize, digest: &str) -> PathBuf {
 fn swap_code(cluster: &TestCluster, node: usize, digest: &str, replacement: &str) {
     // File layout: magic and version, checksum of the rest, metadata length, metadata, code.
     const CHECKSUM_OFFSET: usize = 12;
-    const PAYLOAD_OFFSET: usize = CHECKSUM_OFFSET + 32;
+    const PAYLOAD_OFFSET: usize = CHECKSUM_OFFSET + size_of::<u128>();
     let parts = |bytes: &[u8]| {
         let metadata_len =
             u32::from_le_bytes(bytes[PAYLOAD_OFFSET..PAYLOAD_OFFSET + 4].try_into().unwrap()) as usize;
@@ -239,7 +239,7 @@ fn swap_code(cluster: &TestCluster, node: usize, digest: &str, replacement: &str
     let original_code = fs::read(&path).unwrap();
     let replacement_code = fs::read(code_path(cluster, node, replacement)).unwrap();
     let rest = [parts(&original_code).0, parts(&replacement_code).1].concat();
-    let sum = Sha256::digest(&rest);
+    let sum = shardloom_protocol::digest::checksum(&rest).to_le_bytes();
     fs::write(path, [&original_code[..CHECKSUM_OFFSET], &sum, &rest].concat()).unwrap();
 }
 
