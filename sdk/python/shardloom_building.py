@@ -11,6 +11,8 @@ from collections.abc import Callable
 from importlib import import_module
 from types import ModuleType
 
+from wit_world import exports
+
 import shardloom_files as files
 import shardloom_locale
 import shardloom_sources as sources
@@ -22,8 +24,8 @@ from shardloom_preload import preload
 PROJECT = "/0"
 
 
-def load(name: str, warnings: str, settings: str | None, migrations_file: str) -> ModuleType:
-    """Gives the handler's module. Warnings go to a file, since the compiler shows what is printed only where it fails."""
+def load(name: str, warnings: str, settings: str | None, migrations_file: str) -> None:
+    """Registers the handler as the export. Warnings go to a file, since the compiler shows what is printed only where it fails."""
 
     def tell(warning: str) -> None:
         with open(warnings, "a", encoding="utf-8") as file:
@@ -34,6 +36,10 @@ def load(name: str, warnings: str, settings: str | None, migrations_file: str) -
     handler = import_module(name)
     if settings is not None:
         handler = _export_class(handler, settings)
+    if hasattr(exports, "handler"):
+        exports.handler.guest(handler.Handler)
+    else:
+        exports.incoming_handler.guest(handler.IncomingHandler)
     applications = getattr(sys.modules.get("shardloom_http.gateway"), "applications", [])
     if applications and "django.core.handlers.wsgi" in sys.modules:
         _begin_django()
@@ -57,7 +63,6 @@ def load(name: str, warnings: str, settings: str | None, migrations_file: str) -
     # Otherwise each instance would go through all that the build has made, and so copy the memory that it is in.
     gc.collect()
     gc.freeze()
-    return handler
 
 
 def _export_class(module: ModuleType, settings: str) -> ModuleType:
@@ -72,9 +77,9 @@ def _export_class(module: ModuleType, settings: str) -> ModuleType:
     dispatcher = Dispatcher(explicit if isinstance(explicit, type) else find_class(module))
     with open(settings, "w", encoding="utf-8") as file:
         json.dump(dispatcher.definition.settings, file)
-    exports = ModuleType(module.__name__)
-    vars(exports)["Handler"] = serve(dispatcher.with_codes)
-    return exports
+    wrapper = ModuleType(module.__name__)
+    vars(wrapper)["Handler"] = serve(dispatcher.with_codes)
+    return wrapper
 
 
 def _declare_migrations(handler: str, path: str, tell: Callable[[str], None]) -> None:

@@ -18,6 +18,27 @@ import tempfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+#: The version of componentize-py whose bindings the SDK is written for.
+COMPILER_VERSION = "0.26.0"
+#: The interfaces that the SDK uses, by package. Their modules are directly in `wit_world.imports`.
+INTERFACES = {
+    "shardloom:shard@0.1.0": (
+        "binary-feed calendar erasure expiry feed messages questions ranges shard-info sockets sql store timers transaction"
+    ),
+    "wasi:clocks@0.2.0": "monotonic-clock",
+    "wasi:config@0.2.0-rc.1": "store",
+    "wasi:http@0.2.0": "outgoing-handler types",
+    "wasi:io@0.2.0": "poll streams",
+    "wasi:keyvalue@0.2.0-draft2": "atomics store",
+    "wasi:logging@0.1.0-draft": "logging",
+}
+#: The modules of interfaces whose own names are ambiguous.
+MODULE_NAMES = {
+    "shardloom:shard/store": "shardloom_shard_store",
+    "wasi:config/store": "wasi_config_store",
+    "wasi:keyvalue/store": "wasi_keyvalue_store",
+}
+EXPORTS = {"shardloom:shard/handler@0.1.0": "handler", "wasi:http/incoming-handler@0.2.0": "incoming_handler"}
 #: The world of a module, by the name that it must have.
 WORLDS = {"Handler": "shard-handler-timed", "IncomingHandler": "http-proxy"}
 #: The modules whose interfaces not every HTTP world has.
@@ -48,11 +69,11 @@ COMMON = {"http-proxy": "http-proxy-common", "http-proxy-sending": "http-proxy-c
 LOG = {"shardloom_log", "shardloom_http", "shardloom_http.log", "shardloom_http.*"}
 #: The error of `shardloom_top.FAILED`. Placement projects do not have that module.
 TOP_LEVEL_FAILED = "top-level code uses values that exist only on a node"
-#: The module that the compiler is given: it imports the handler, and stands for it.
+CUSTOM_SECTION_ID = b"\0"
+#: The module that the compiler is given: it imports the handler, and registers its export.
 ENTRY = "shardloom_entry"
-ENTRY_SOURCE = """import sys
-from shardloom_building import load
-sys.modules[__name__] = load(
+ENTRY_SOURCE = """from shardloom_building import load
+load(
     {!r}, __file__ + ".warnings", __file__ + ".settings" if {} else None, __file__ + ".migrations"
 )
 """
@@ -143,14 +164,10 @@ def logs(handler: Path) -> bool:
 
 def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: str) -> None:
     """Builds one handler, and tells what the build warns of."""
-    # Placement projects have this file without the rest of the SDK.
-    from shardloom_leak_fix import LEAKING_VERSION, fix_leak
-    from shardloom_wasm import append_custom_section
-
     places = [handler.parent, HERE, *paths]
     with tempfile.TemporaryDirectory() as work:
         Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(handler.stem, world.startswith(CLASS_WORLDS)))
-        command = [tool(), "-d", str(wit), "-w", world, "componentize"]
+        command = compiler_command(wit, world)
         for path in [*places, work]:
             command += ["-p", str(path)]
         try:
@@ -158,12 +175,33 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
         finally:
             for warnings in Path(work).glob(f"{ENTRY}.py.warnings"):
                 print(located(warnings.read_text("utf-8"), places), end="", file=sys.stderr)
-        if subprocess.check_output([tool(), "--version"], text=True).strip() == LEAKING_VERSION:
-            fix_leak(out)
         for section in ["migrations", "settings"]:
             for content in Path(work).glob(f"{ENTRY}.py.{section}"):
                 append_custom_section(out, f"shardloom-{section}", content.read_bytes())
     print(f"{out}: {out.stat().st_size} bytes")
+
+
+def append_custom_section(component: Path, name: str, content: bytes) -> None:
+    def leb128(number: int) -> bytes:
+        low, high = number & 0x7F, number >> 7
+        return bytes([low | 0x80]) + leb128(high) if high else bytes([low])
+
+    section = leb128(len(name)) + name.encode("ascii") + content
+    with component.open("ab") as file:
+        file.write(CUSTOM_SECTION_ID + leb128(len(section)) + section)
+
+
+def compiler_command(wit: Path, world: str) -> list[str]:
+    """Returns the start of a command that builds a component with the bindings that the SDK imports."""
+    command = [tool(), "-d", str(wit), "-w", world, "--bindings-module", "wit_world"]
+    for package, interfaces in INTERFACES.items():
+        name, _, version = package.partition("@")
+        for interface in interfaces.split():
+            module = MODULE_NAMES.get(f"{name}/{interface}", interface.replace("-", "_"))
+            command += ["--import-interface-name", f"{name}/{interface}@{version}={module}"]
+    for interface, module in EXPORTS.items():
+        command += ["--export-interface-name", f"{interface}={module}"]
+    return [*command, "componentize"]
 
 
 def located(said: str, places: list[Path]) -> str:
@@ -207,8 +245,12 @@ def tool() -> str:
     """componentize-py: that beside this interpreter, as in a virtual environment, or that on the PATH."""
     beside = Path(sys.executable).parent / "componentize-py"
     found = str(beside) if beside.exists() else shutil.which("componentize-py")
+    advice = f"run {sys.executable} -m pip install componentize-py=={COMPILER_VERSION}"
     if found is None:
-        raise SystemExit("componentize-py is not installed: run pip install componentize-py==0.25.1")
+        raise SystemExit(f"componentize-py is not installed: {advice}")
+    version = subprocess.check_output([found, "--version"], text=True).split()[-1]
+    if version != COMPILER_VERSION:
+        raise SystemExit(f"the SDK needs componentize-py {COMPILER_VERSION}, but {found} is {version}: {advice}")
     return found
 
 

@@ -9,7 +9,7 @@ import tempfile
 from collections.abc import Iterator
 from pathlib import Path
 
-from shardloom_componentize import HERE, run, tool
+from shardloom_componentize import HERE, compiler_command, run
 
 #: The function of `shardloom_placement_adapter` for each world.
 ADAPTERS = {
@@ -18,6 +18,10 @@ ADAPTERS = {
     "shard-weigher-v2": "weigher",
 }
 ENTRY = "shardloom_entry"
+ENTRY_SOURCE = """from wit_world import guest
+from shardloom_placement_adapter import {adapter}
+guest({adapter}({module!r}))
+"""
 HASH_WARNING = (
     "hash() of a string changes with every build, so a rebuilt function would move keys to other shards."
     " Use zlib.crc32 or hashlib instead"
@@ -53,9 +57,8 @@ def build(source: Path, world: str, wit: Path, out: Path) -> None:
     places = [source.parent, HERE]
     adapter = ADAPTERS[world]
     with tempfile.TemporaryDirectory() as work:
-        entry = f"from shardloom_placement_adapter import {adapter}\nWitWorld = {adapter}({source.stem!r})\n"
-        Path(work, f"{ENTRY}.py").write_text(entry)
-        command = [tool(), "-d", str(wit), "-w", world, "componentize", "--stub-wasi"]
+        Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(adapter=adapter, module=source.stem))
+        command = [*compiler_command(wit, world), "--stub-wasi"]
         for path in [*places, work]:
             command += ["-p", str(path)]
         run([*command, ENTRY, "-o", str(out)], places)

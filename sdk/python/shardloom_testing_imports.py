@@ -235,8 +235,7 @@ def install(world: Host) -> None:
     _module("componentize_py_types", Err=Err, Ok=Ok)
     failures = {f"Failure_{name}": case for name, case in FAILURES.items()}
     handler = _module("wit_world.exports.handler", Request=Request, Reply=Reply, **failures)
-    bases = {name: type(name, (), {}) for name in ["Handler", "IncomingHandler"]}
-    exports = _module("wit_world.exports", handler=handler, **bases)
+    exports = _module("wit_world.exports", handler=handler)
     store = _module(
         "wit_world.imports.shardloom_shard_store",
         get=lambda key: pipe.ask("get", None, _bytes(key))[0],

@@ -15,7 +15,7 @@ use crate::{runner, sdk_files};
 pub(crate) const WEBSOCKETS: &str = "websockets==16.1.1";
 
 /// The PyPI package of the Python component compiler.
-const COMPONENTIZE_PY: &str = "componentize-py==0.25.1";
+const COMPONENTIZE_PY: &str = "componentize-py==0.26.0";
 
 /// The packages that the SDK's tests serve and import.
 const PACKAGES: [&str; 3] = ["django==5.2.20", "flask==3.1.3", "tzdata==2025.2"];
@@ -70,7 +70,9 @@ fn has_pip() -> bool {
 fn compiler() -> Result<PathBuf> {
     let _guard = crate::parallel::lock_installation();
     let compiler = tools()?.join("componentize-py");
-    if !compiler.join("bin/componentize-py").exists() {
+    if !compiler.join(COMPONENTIZE_PY.replace('-', "_").replace("==", "-") + ".dist-info").exists() {
+        // pip does not replace the files of another version.
+        std::fs::remove_dir_all(&compiler).ok();
         install(&[COMPONENTIZE_PY], &compiler)?;
     }
     Ok(compiler)

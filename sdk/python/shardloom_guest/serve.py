@@ -6,7 +6,6 @@ import json
 from collections.abc import Awaitable, Callable, Mapping
 
 from componentize_py_types import Err
-from wit_world import exports
 from wit_world.exports import handler
 
 import shardloom_log as log
@@ -25,7 +24,7 @@ Answer = Result | Awaitable[Result]
 call_cleanups: list[Callable[[], None]] = []
 
 
-def serve(answer: Callable[[Request], Answer]) -> type[exports.Handler]:
+def serve(answer: Callable[[Request], Answer]) -> type:
     """Makes it of a function from request to reply: `Handler = serve(answer)`.
 
     The function may also return text, bytes, or nothing. A Failure that it raises refuses the request; any other exception
@@ -34,7 +33,7 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.Handler]:
 
     preload()
 
-    class Handler(exports.Handler):
+    class Handler:
         def handle(self, request: handler.Request) -> handler.Reply:
             try:
                 begin()
@@ -54,7 +53,7 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.Handler]:
     return Handler
 
 
-def methods(table: Mapping[str, Callable[[Request], Answer]]) -> type[exports.Handler]:
+def methods(table: Mapping[str, Callable[[Request], Answer]]) -> type:
     """The same of functions by the request's method; another method is invalid."""
     names = ", ".join(table)
 

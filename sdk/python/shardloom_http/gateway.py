@@ -10,7 +10,6 @@ from typing import Any
 from urllib.parse import unquote
 
 from shardloom_wasi_http.body import Headers
-from wit_world import exports
 
 from .message import Request, Response
 from .serve import serve
@@ -24,7 +23,7 @@ NOT_SENT = {"connection", "host", "http2-settings", "keep-alive", "proxy-connect
 applications: list[Application] = []
 
 
-def wsgi(application: Application) -> type[exports.IncomingHandler]:
+def wsgi(application: Application) -> type:
     """Makes the component's export of it: `IncomingHandler = wsgi(app)`.
 
     A request is a transaction as with `serve`: the 500 by which a framework answers an exception takes back what was written.

@@ -12,7 +12,6 @@ from shardloom_start import begin
 from shardloom_text import bytes_of
 from shardloom_wasi_http.waiting import block, run_blocking
 from shardloom_wasi_http.wire import Parts, error_name, fields_of, headers_of, write
-from wit_world import exports
 from wit_world.imports import types
 
 from .error import ROLLBACK_HEADER, HttpError
@@ -22,7 +21,7 @@ from .message import Request, Response
 Answer = Response | str | bytes | Iterator[str | bytes] | None
 
 
-def serve(answer: Callable[[Request], Answer]) -> type[exports.IncomingHandler]:
+def serve(answer: Callable[[Request], Answer]) -> type:
     """Makes it of a function from request to response: `IncomingHandler = serve(answer)`.
 
     The function may also return text, bytes, an iterator of them, or nothing. An HttpError that it raises is a response; any other
@@ -31,7 +30,7 @@ def serve(answer: Callable[[Request], Answer]) -> type[exports.IncomingHandler]:
 
     preload()
 
-    class IncomingHandler(exports.IncomingHandler):
+    class IncomingHandler:
         def handle(self, request: types.IncomingRequest, response_out: types.ResponseOutparam) -> None:
             call = Call()
             try:

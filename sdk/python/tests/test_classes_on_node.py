@@ -16,7 +16,6 @@ from pathlib import Path
 import shardloom_testing  # noqa: F401 - other tests in this process need it before the SDK
 import shared_node
 from shardloom_componentize import HERE
-from shardloom_wasm import CUSTOM_SECTION, Reader, read_sections
 
 CLASSES = Path(__file__).with_name("classes")
 sys.path += [str(CLASSES), str(HERE.parent / "client-python")]
@@ -280,8 +279,9 @@ class Sql(unittest.TestCase):
         self.ledger = client.object("ledger", self.id(), timeout=DEADLINE_S)
 
     def test_component_declares_its_migrations(self):
-        sections = [Reader(data) for kind, data in read_sections(self.component) if kind == CUSTOM_SECTION]
-        declared = [json.loads(each.rest()) for each in sections if each.sized() == b"shardloom-migrations"]
+        # A section's name follows its length.
+        sections = self.component.split(b"\x14shardloom-migrations")[1:]
+        declared = [json.JSONDecoder().raw_decode(each.decode(errors="replace"))[0] for each in sections]
         script = (CLASSES / "migrations/1_entries.sql").read_text()
         self.assertEqual(declared, [[{"name": "1_entries.sql", "script": script}]])
 

@@ -10,7 +10,7 @@ use super::{WIT, venv};
 use crate::project::ProjectKind;
 
 /// The compiler that the SDK is tested with.
-const COMPILER: &str = "componentize-py==0.25.1";
+const COMPILER: &str = "componentize-py==0.26.0";
 
 pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::Result<()> {
     let (build_script, source) = match kind {
