@@ -1,12 +1,10 @@
 //! Reuses the compiled code of a component for others that differ only in their initial memory and in their
-//! custom sections. That is true of successive builds of a JavaScript program.
+//! custom sections. That is true of successive builds of a JavaScript or Python program.
 //!
 //! Compiled code contains the initial memory as one range of bytes, the *image*, and does not otherwise
 //! depend on it. The compiler process therefore compiles a *template*, which has a placeholder for an image,
 //! and then overwrites the placeholder. The [function cache](crate::function_cache) records the result under
 //! the template's key. For the next component with that key, the process only overwrites the image again.
-
-use std::ops::Range;
 
 use serde::{Deserialize, Serialize};
 use shardloom_protocol::digest::Digest;
@@ -18,9 +16,12 @@ use wasmparser::{DataKind, DataSectionReader, Operator, Parser, Payload, TypeRef
 
 use crate::engine::EngineKind;
 
-/// The sizes of an image that are handled here. A component with less holds no interpreter's heap, and
-/// wasmtime may store a larger image in pieces.
-const IMAGE_BYTES: Range<usize> = (128 << 10)..(15 << 20);
+/// The smallest image that is handled here. A component with less holds no interpreter's heap.
+const IMAGE_BYTES_MIN: usize = 128 << 10;
+
+/// The largest image that may consist mostly of the gaps between its segments. Without a limit, a small
+/// component could have very large code.
+const SPARSE_IMAGE_BYTES_MAX: usize = 15 << 20;
 
 /// The size of a WebAssembly page. An image ends at a multiple, so that small edits do not change its size.
 const PAGE_BYTES: usize = 64 << 10;
@@ -185,7 +186,9 @@ fn flatten(segments: DataSectionReader<'_>, memory_bytes: usize) -> Option<(usiz
     }
     let start = placed.iter().map(|(address, _)| *address).min()?;
     let end = placed.iter().map(|(address, data)| address + data.len()).max()?.next_multiple_of(PAGE_BYTES);
-    if end > memory_bytes || !IMAGE_BYTES.contains(&(end - start)) {
+    let data_bytes: usize = placed.iter().map(|(_, data)| data.len()).sum();
+    let image_bytes_max = SPARSE_IMAGE_BYTES_MAX.max(2 * data_bytes);
+    if end > memory_bytes || !(IMAGE_BYTES_MIN..image_bytes_max).contains(&(end - start)) {
         return None;
     }
     let mut image = vec![0; end - start];
@@ -227,6 +230,14 @@ mod tests {
     fn later_segments_overwrite_earlier_ones() {
         let component = component(&format!(r#"{MEMORY} {DATA} (data (i32.const 9) "B")"#));
         assert!(SplitComponent::new(&component).unwrap().image.starts_with(b"aBc\0"));
+    }
+
+    #[test]
+    fn dense_image_may_be_large() {
+        let text = "a".repeat(SPARSE_IMAGE_BYTES_MAX * 2 / 3);
+        let last = SPARSE_IMAGE_BYTES_MAX + PAGE_BYTES;
+        let module = format!(r#"(memory 1000) (data (i32.const 8) "{text}") (data (i32.const {last}) "z")"#);
+        assert!(key(&module).is_some());
     }
 
     #[test]
