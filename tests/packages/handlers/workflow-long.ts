@@ -17,7 +17,10 @@ export default class Long extends Workflow {
     const results = [];
     for (const [position, action] of actions.entries()) {
       this.position = position;
-      const add = () => step.do("add", { backoff: 1 }, () => this.add(position, action === "flaky" && step.attempt === 1));
+      // A failed attempt has emptied the list, so its retry needs a replay.
+      const amounts = [position];
+      const next = () => (action === "flaky" ? (amounts.pop() ?? NaN) : position);
+      const add = () => step.do("add", { backoff: 1 }, () => this.add(next(), action === "flaky" && step.attempt === 1));
       if (action === "wait") results.push(await step.waitFor("next"));
       else if (action === "all") results.push(await Promise.all([add(), add().then(add), add()]));
       else if (action === "calls") results.push(await Promise.all(Array.from({ length: 200 }, (_, index) => step.call("echo", "long", `${this.key}-${index}`).echo(index))));

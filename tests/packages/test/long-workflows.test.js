@@ -42,6 +42,15 @@ describe("a long run", { timeout: 600_000 }, () => {
     assert.ok(result.replays <= 20, `${result.replays} replays`);
   });
 
+  it("is replayed once for each failed attempt, on the same instance", async () => {
+    const run = client.object("long", "failures");
+    const actions = [...Array(20).fill("do"), ...Array(30).fill("flaky")];
+    await run.start(actions);
+    const { result } = await reached(run, "completed");
+    assert.deepEqual(result.results, [...actions.keys()]);
+    assert.ok(result.replays > 30 && result.replays <= 50, `${result.replays} replays`);
+  });
+
   it("gives exact results beside other runs, signals, calls and failed attempts", async () => {
     const check = async (seed) => {
       const [run, actions] = [client.object("long", `seed-${seed}`), actionsOf(seed)];

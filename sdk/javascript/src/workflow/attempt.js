@@ -64,10 +64,11 @@ export class Attempt {
     return "completed";
   }
 
-  /** Drops the body's writes, unless the attempt has already ended. */
+  /** Drops the body's writes, unless the attempt has already ended. The next turn replays, which undoes its changes to variables. */
   abandon() {
     if (!this.isOpen) return;
     this.isOpen = false;
+    this.#session.isStale = true;
     this.#session.dropDeferred();
     discard();
   }

@@ -1,7 +1,8 @@
 // The rows and the timer of a run. `docs/design/workflows.md` defines their format, which the CLI also reads.
 
 import { publish } from "../feed.js";
-import { state } from "../state.js";
+import { scanOf } from "../scan.js";
+import { scanPages, state, textOf } from "../state.js";
 import * as timers from "../timers.js";
 import * as signals from "./signals.js";
 
@@ -77,7 +78,14 @@ export const writeOutput = (index, json) => state.set(OUTPUTS + padded(index), j
 export const readStep = (index) => ({ index, ...state.getJson(STEPS + padded(index)) });
 
 /** @returns {StepRecord[]} The steps, whose indexes have no gaps. */
-export const readSteps = () => Array.from(state.scan({ prefix: STEPS }), (row, index) => ({ index, ...row.json() }));
+export function readSteps() {
+  /** @type {StepRecord[]} */
+  const steps = [];
+  for (const page of scanPages(scanOf({ prefix: STEPS }))) {
+    for (let position = 0, row; (row = page[position]); position++) steps.push({ index: steps.length, ...JSON.parse(textOf(row[1], "a step")) });
+  }
+  return steps;
+}
 
 export function countSteps() {
   const [last] = state.scan({ prefix: STEPS, reverse: true, limit: 1 });

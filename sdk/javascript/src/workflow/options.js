@@ -8,7 +8,7 @@ import { BACKOFF_MS_DEFAULT, MAX_BACKOFF_MS_DEFAULT, NAME_CHARACTERS_MAX, RETRIE
 
 /** @typedef {{ retries: number, backoff: number, maxBackoff: number, timeout: number, hasOwnRetries?: boolean }} RetryPolicy */
 
-const DEFAULT_POLICY = { retries: RETRIES_DEFAULT, backoff: BACKOFF_MS_DEFAULT, maxBackoff: MAX_BACKOFF_MS_DEFAULT, timeout: TIMEOUT_MS_DEFAULT };
+export const DEFAULT_POLICY = { retries: RETRIES_DEFAULT, backoff: BACKOFF_MS_DEFAULT, maxBackoff: MAX_BACKOFF_MS_DEFAULT, timeout: TIMEOUT_MS_DEFAULT };
 
 /**
  * @param {unknown} name
@@ -40,7 +40,6 @@ function checkedOptions(options, known, label) {
  * @returns {RetryPolicy}
  */
 export function policyOf(options, label) {
-  if (options === undefined) return DEFAULT_POLICY;
   const given = checkedOptions(options, Object.keys(DEFAULT_POLICY), label);
   const { retries = RETRIES_DEFAULT } = given;
   if (typeof retries === "object" && retries !== null) throw new TypeError(`the retries of ${label} must be a whole number, not an object: write { retries: 3, backoff: "1s" }`);

@@ -6,6 +6,7 @@ import { StepError } from "./errors.js";
 import * as journal from "./journal.js";
 import { hasResult } from "./journal.js";
 import { STEPS_MAX } from "./limits.js";
+import { policyOf } from "./options.js";
 import { PendingSteps } from "./pending-steps.js";
 import { onRaceEnd } from "./races.js";
 
@@ -19,7 +20,8 @@ import { onRaceEnd } from "./races.js";
  * @typedef {object} StepDefinition
  * @property {Kind} kind
  * @property {string} name
- * @property {{ run(): unknown, policy: import("./options.js").RetryPolicy }} [body]
+ * @property {{ run: () => unknown, options: unknown, policy: import("./options.js").RetryPolicy }} [body] Its policy is the default
+ * until the step is known to be unfinished.
  * @property {number | undefined} [wakeAt] The end of a sleep or a timeout, if the step starts now.
  * @property {{ workload: string, key: string, method: string, json: string }} [call]
  */
@@ -43,6 +45,9 @@ function mustBeReached(row) {
   if (row.kind === "compensation") return !hasResult(row);
   return row.kind === "do" || row.kind === "call" || (row.kind === "wait" && hasResult(row));
 }
+
+/** @param {StepRecord} row It has a result. */
+const resultOf = (row) => (row.status === "completed" ? Promise.resolve(journal.readOutput(row.index)) : Promise.reject(new StepError(row)));
 
 export class Replay {
   series = new CallSeries();
@@ -131,14 +136,14 @@ export class Replay {
   step(definition) {
     const request = this.#match(definition);
     if (request === undefined) return never();
-    const promise = this.pending.add(request);
+    const { row } = request;
+    // A step that overlapped with no other needs no wait for idleness, which would dominate the cost of a replay.
+    const isSettled = row !== undefined && row.rowCount === undefined && hasResult(row) && this.pending.size === 0;
+    const promise = isSettled ? resultOf(row) : this.pending.add(request);
     let readers = 0;
     if (request.kind === "wait") onRaceEnd(promise, () => --readers === 0 && this.pending.has(request) && this.#unread.add(request));
     this.unawaited.add(request);
     this.onChange();
-    const { row } = request;
-    // A step that overlapped with no other needs no wait for idleness, which would dominate the cost of a replay.
-    if (row !== undefined && hasResult(row) && row.rowCount === undefined && this.pending.size === 1) this.#deliver(request);
     const then = (/** @type {[]} */ ...callbacks) => {
       this.unawaited.delete(request);
       this.#unread.delete(request);
@@ -204,6 +209,8 @@ export class Replay {
     } else {
       if (row !== undefined) this.unreached.delete(row);
       if (row?.skipped) this.reachedAgain.push(row);
+      const { body } = definition;
+      if (body?.options !== undefined && !hasResult(row)) body.policy = policyOf(body.options, labelOf(definition));
       return Object.assign(definition, { count, row, frame: context.current });
     }
     return undefined;

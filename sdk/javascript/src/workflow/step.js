@@ -4,19 +4,20 @@ import { expectText } from "../bytes.js";
 import { checkSignal, encodeArguments } from "../class/encoding.js";
 import { errorText } from "./errors.js";
 import { CALL_TIMEOUT_MS_DEFAULT } from "./limits.js";
-import { checkedName, policyOf, timeoutTime, wakeTime } from "./options.js";
+import { DEFAULT_POLICY, checkedName, timeoutTime, wakeTime } from "./options.js";
 import { labelOf, never } from "./replay.js";
 
 /**
  * @param {"do" | "compensation"} kind
  * @param {unknown[]} given A name, optional options, and a function.
  */
-function withBody(kind, [first, ...rest]) {
-  const name = checkedName(first, "step");
-  const [options, body] = rest.length > 1 ? rest : [undefined, ...rest];
-  const label = labelOf({ kind, name });
-  if (typeof body !== "function") throw new TypeError(`the last argument of ${label} must be a function, such as () => work()`);
-  return { kind, name, body: { run: () => body(), policy: policyOf(options, label) } };
+function withBody(kind, given) {
+  // Every replay runs this for each step, and destructuring would cost more than the rest.
+  const name = checkedName(given[0], "step");
+  const options = given.length > 2 ? given[1] : undefined;
+  const body = given.length > 2 ? given[2] : given[1];
+  if (typeof body !== "function") throw new TypeError(`the last argument of ${labelOf({ kind, name })} must be a function, such as () => work()`);
+  return { kind, name, body: { run: () => body(), options, policy: DEFAULT_POLICY } };
 }
 
 /**
@@ -24,10 +25,10 @@ function withBody(kind, [first, ...rest]) {
  * @param {string} id The run's ID.
  */
 export function stepApi(replay, id) {
-  /** @type {(method: (...given: unknown[]) => unknown) => (...given: unknown[]) => unknown} */
+  /** @type {(method: (given: unknown[]) => unknown) => (...given: unknown[]) => unknown} */
   const guarded = (method) => (...given) => {
     try {
-      return method(...given);
+      return method(given);
     } catch (error) {
       replay.stop(errorText(error));
       return never();
@@ -51,14 +52,14 @@ export function stepApi(replay, id) {
     get attempt() {
       return replay.expectBody("step.attempt").attempts;
     },
-    do: guarded((...given) => replay.step(withBody("do", given))),
-    compensate: guarded((...given) => replay.compensate(withBody("compensation", given))),
-    patched: guarded((name) => replay.patched(checkedName(name, "step"))),
-    sleep: guarded((first, duration) => {
+    do: guarded((given) => replay.step(withBody("do", given))),
+    compensate: guarded((given) => replay.compensate(withBody("compensation", given))),
+    patched: guarded(([name]) => replay.patched(checkedName(name, "step"))),
+    sleep: guarded(([first, duration]) => {
       const name = checkedName(first, "step");
       return replay.step({ kind: "sleep", name, wakeAt: wakeTime(duration, `the second argument of ${labelOf({ kind: "sleep", name })}`) });
     }),
-    waitFor: guarded((first, options) => {
+    waitFor: guarded(([first, options]) => {
       const name = checkedName(first, "signal");
       return replay.step({ kind: "wait", name, wakeAt: timeoutTime(options, labelOf({ kind: "wait", name })) });
     }),
@@ -66,7 +67,7 @@ export function stepApi(replay, id) {
       new Proxy({}, {
         get(_, method) {
           if (method === "then") return () => replay.stop("step.call has no method to call: write step.call(name, workload, key).method(arguments)");
-          return typeof method === "string" ? guarded((...values) => call(target, method, values)) : undefined;
+          return typeof method === "string" ? guarded((values) => call(target, method, values)) : undefined;
         },
       }),
   };

@@ -71,8 +71,9 @@ export class Turn {
       outcome = await (this.#run.compensating ? this.#compensate() : this.#advance());
     }
     this.#session.guard = undefined;
-    this.#session.isStale = !("until" in outcome);
-    this.#session.current().wantsPromotion = !this.#session.isStale && this.#replay.rows.length > REPLAYED_STEPS_MAX;
+    const isSuspended = "until" in outcome;
+    this.#session.isStale ||= !isSuspended;
+    this.#session.current().wantsPromotion = isSuspended && this.#replay.rows.length > REPLAYED_STEPS_MAX;
     return this.#store(outcome, retention);
   }
 

@@ -97,7 +97,11 @@ impl WarmInstance {
         }
         let last_call = match self.tenancy {
             Tenancy::Pooled => LastCall::Completed(Timeouts::None),
-            _ => LastCall::take_from(&mut output, &instance, self.has_failure_codes),
+            tenancy => match LastCall::take_from(&mut output, &instance, self.has_failure_codes) {
+                // Like a pooled instance, the guest itself drops what depends on the discarded writes.
+                LastCall::Discarded if tenancy == Tenancy::Promoted => LastCall::Completed(Timeouts::None),
+                last_call => last_call,
+            },
         };
         (WarmInstance { instance, last_call, ..self }, output)
     }
