@@ -16,6 +16,11 @@ use crate::csv_rows::CsvRow;
 const READ_COLUMNS: &str = r#"SELECT name, lower(type), "notnull", dflt_value FROM pragma_table_info(?)"#;
 /// The most cells in a statement that inserts several rows. Its text must stay short enough to be cached.
 const BATCH_CELLS_MAX: usize = 1000;
+/// The longest statement that `execute.c` caches.
+const CACHED_TEXT_BYTES_MAX: usize = 8 << 10;
+/// The rows that share the cost of preparing a longer statement. With 2,000 columns, they use nearly all of
+/// SQLite's 32,766 parameters.
+const UNCACHED_BATCH_ROWS: usize = 16;
 /// A longer row is inserted alone, so that an error about its size names its line.
 const BATCHED_ROW_BYTES_MAX: usize = 16 << 10;
 
@@ -127,22 +132,31 @@ pub(super) fn insert(
         columns.push(Column { name, position, kind, is_nullable, has_numbers: has_numbers(index) });
     }
 
-    // An existing table may have constraints and triggers, whose errors must name one line.
-    let batch_rows = if is_new { (BATCH_CELLS_MAX / columns.len()).max(1) } else { 1 };
     let is_short = |row: &CsvRow| row.cells.as_slice().len() <= BATCHED_ROW_BYTES_MAX;
     let runs = file.rows.chunk_by(|one, next| is_short(one) && is_short(next));
     let name_list = if has_names { format!("({})", names.join(",")) } else { String::new() };
     let width = if has_names { names.len() } else { declared.len() };
     let start = format!("INSERT INTO {target} {name_list} VALUES ");
     let parameters = format!("({})", vec!["?"; width].join(","));
+    let batch_rows = if start.len() + parameters.len() > CACHED_TEXT_BYTES_MAX {
+        UNCACHED_BATCH_ROWS
+    } else if is_new {
+        (BATCH_CELLS_MAX / columns.len()).max(1)
+    } else {
+        // The table may have constraints and triggers, whose errors should name one line.
+        1
+    };
     for rows in runs.flat_map(|rows| rows.chunks(batch_rows)) {
-        let line = rows[0].line;
+        let place = || match rows {
+            [first, .., last] => format!("one of the lines {} to {}", first.line, last.line),
+            _ => format!("line {}", rows[0].line),
+        };
         let statement = start.clone() + &vec![parameters.as_str(); rows.len()].join(",");
-        let result =
-            run(&statement, to_values(rows, &columns, width)?).with_context(|| format!("line {line}"))?;
+        let result = run(&statement, to_values(rows, &columns, width)?).with_context(place)?;
         ensure!(
             result.changes == rows.len() as u64,
-            "line {line}: the table ignores this row, as it would a duplicate"
+            "{}: the table ignores this row, as it would a duplicate",
+            place()
         );
     }
     run("COMMIT", Vec::new()).map(drop)
