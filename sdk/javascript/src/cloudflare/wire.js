@@ -16,12 +16,13 @@ export const encodeMessage = (head) => serialize(head, "rpc");
 
 /**
  * @param {{ headers: [string, string][], cf?: unknown } & Record<string, unknown>} head Only `cf` can be more than JSON.
- * @param {Uint8Array | null} body
+ * @param {string | Uint8Array | null} body
  * @returns {Payload}
  */
 export function encodeHttpMessage(head, body) {
   const text = head.cf === undefined ? JSON.stringify(head) : encodeMessage(head);
   if (body === null) return text;
+  if (typeof body === "string") return `${text}\n${body}`;
   const start = encode(text);
   const message = new Uint8Array(start.length + 1 + body.length);
   message.set(start);

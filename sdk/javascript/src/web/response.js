@@ -177,6 +177,16 @@ export class Response {
   }
 }
 
+/**
+ * Consumes a body that is still text and is not empty. Returns undefined for any other.
+ *
+ * @param {Response} response
+ */
+export function takeText(response) {
+  const body = bodyOf(response);
+  return typeof body?.content === "string" && body.content !== "" && body.stream === undefined ? /** @type {string} */ (body.take()) : undefined;
+}
+
 /** @param {unknown} given */
 function statusOf(given) {
   const status = Number(given) & 0xffff;

@@ -4,7 +4,7 @@ import { firstValue } from "../../header-pairs.js";
 import { report } from "../../mistake.js";
 import { sourceOfContent } from "../../web/content-coding.js";
 import { requestOfParts } from "../../web/request.js";
-import { Response, givenStatusTextOf, pairsOfResponse } from "../../web/response.js";
+import { Response, givenStatusTextOf, pairsOfResponse, takeText } from "../../web/response.js";
 import { DurableObject } from "../modules/workers.js";
 import { encodeResult, valuesOf } from "../rpc-values.js";
 import { encodeThrown } from "../thrown-values.js";
@@ -35,7 +35,7 @@ function encodeResponse(response) {
   const { status } = response;
   if (status === 101) throw new TypeError('Worker tried to return a WebSocket in a response to a request which did not contain the header "Upgrade: websocket".');
   const head = { status, statusText: givenStatusTextOf(response), headers: pairsOfResponse(response) };
-  const body = takeFiniteBody(response);
+  const body = takeText(response) ?? takeFiniteBody(response);
   return body instanceof Promise ? body.then((bytes) => encodeHttpMessage(head, bytes)) : encodeHttpMessage(head, body);
 }
 
