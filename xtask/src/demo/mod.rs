@@ -1,21 +1,16 @@
-//! `cargo xtask demo`: counts the words of a text on three nodes, kills the leader midway, and checks every
-//! count.
+//! `cargo xtask demo`: calls counter objects on three nodes, kills a node, and checks that every object keeps
+//! its count.
 
-mod failover;
-mod report;
-mod stream;
-mod tokenizer;
+mod counter;
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::thread;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow, bail, ensure};
+use anyhow::{Context, Result, bail};
 use clap::Args;
 use indicatif::ProgressBar;
+use shardloom_harness::clients::{run_clients, run_clients_during};
 use shardloom_harness::cluster::Cluster;
 use shardloom_harness::mount::DiskKind;
 use shardloom_harness::network::Network;
@@ -23,68 +18,47 @@ use shardloom_harness::{ClusterOptions, artefacts};
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
+use self::counter::{Counter, WORKLOAD};
 use crate::{guests, step, wasm_target};
 
-/// The guest that is deployed, and its workload name.
-const WORKLOAD: &str = "word-count";
 const NODES: usize = 3;
 /// Few enough for a debug build to fail over promptly.
 const SHARDS: u32 = 16;
-/// The interval at which the stream's progress is polled.
-const POLL: Duration = Duration::from_millis(5);
-/// A text that exists on every Debian machine.
-const DEBIAN_TEXT: &str = "/usr/share/common-licenses/GPL-3";
+/// The objects. The node of the first one is killed.
+const KEYS: [&str; 6] = ["ada", "alan", "barbara", "edsger", "grace", "leslie"];
+/// The calls to each object before the node is killed.
+const FIRST_CALLS: usize = 100;
 
-/// Count the words of a text on three nodes, kill the leader in the middle of it, and check every count.
+/// Call counter objects on three nodes, kill a node, and check that every object keeps its count.
 #[derive(Args)]
 pub(crate) struct Demo {
     /// Exit after the demo. The exit code is 0 only if every check passed.
     #[arg(long)]
     once: bool,
-    /// The text to count.
-    #[arg(long)]
-    file: Option<PathBuf>,
 }
 
 impl Demo {
     pub(crate) fn run(self) -> Result<()> {
-        let text = self.read_text()?;
         guests::build_one(&wasm_target::ensure()?, WORKLOAD)?;
         artefacts::use_binary(step::build_for_tests("shardloom")?);
 
+        // The demo takes seconds, so Ctrl-C lets it finish, and stop its nodes.
         let is_interrupted = Arc::new(AtomicBool::new(false));
         for signal in [SIGINT, SIGTERM] {
             signal_hook::flag::register(signal, is_interrupted.clone())?;
         }
         let mut cluster = start()?;
-        let result = run_demo(&mut cluster, &text, &is_interrupted);
-        if result.is_err() {
-            eprintln!("{}", cluster.logs());
-        }
-        result?;
+        run_demo(&mut cluster).inspect_err(|_| eprintln!("{}", cluster.logs()))?;
         if !self.once && !is_interrupted.load(Ordering::Relaxed) {
             leave_running(&cluster)?;
         }
         Ok(())
     }
-
-    /// Reads the given text, or a default that is known to exist.
-    fn read_text(&self) -> Result<String> {
-        let license = artefacts::workspace().join("LICENSE");
-        let path = match &self.file {
-            Some(path) => path.as_path(),
-            None if Path::new(DEBIAN_TEXT).exists() => Path::new(DEBIAN_TEXT),
-            None => license.as_path(),
-        };
-        let bytes = std::fs::read(path).with_context(|| path.display().to_string())?;
-        println!("text: {}, {} bytes", path.display(), bytes.len());
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    }
 }
 
 fn start() -> Result<Cluster> {
     let spinner = ProgressBar::new_spinner();
-    spinner.enable_steady_tick(std::time::Duration::from_millis(120));
+    spinner.enable_steady_tick(Duration::from_millis(120));
     let progress_spinner = spinner.clone();
     let options = ClusterOptions {
         disks: DiskKind::default(),
@@ -102,57 +76,45 @@ fn start() -> Result<Cluster> {
     cluster
 }
 
-/// Runs the steps of the demo.
-fn run_demo(cluster: &mut Cluster, text: &str, is_interrupted: &AtomicBool) -> Result<()> {
-    let status = cluster.status(0)?;
-    println!("cluster {} serves {} shards:", status.cluster_id, status.shards.total);
-    for node in &status.nodes {
-        println!("  http://{}  {}  {}", node.http, node.id, node.role);
-    }
-    cluster.deploy(WORKLOAD, WORKLOAD, &[]).context("the deploy failed")?;
-    println!("deployed {WORKLOAD} on all nodes");
+fn run_demo(cluster: &mut Cluster) -> Result<()> {
+    cluster.deploy(WORKLOAD, WORKLOAD, &["--state-scope", "object"]).context("the deploy failed")?;
+    println!("deployed {WORKLOAD} on {NODES} nodes; each key is an object with its own count");
+    let urls = Vec::from_iter(cluster.running().map(|node| cluster.url(node.index, "")));
+    let mut counters = KEYS.map(|key| Counter::new(key, urls.clone()));
+    run_clients(&mut counters, |counter| (0..FIRST_CALLS).try_for_each(|_| counter.add()))?;
+    print_objects(&counters);
 
-    let expected = tokenizer::count(text);
-    ensure!(!expected.is_empty(), "the text has no words");
-    let calls = stream_and_kill(cluster, text, is_interrupted)?;
-    let word_counts = stream::read_all(&urls(cluster), &expected, is_interrupted)?;
-    let mismatches: Vec<String> = expected
-        .iter()
-        .filter(|(word, count)| word_counts.get(*word).map(|found| found.total) != Some(**count))
-        .map(|(word, count)| {
-            format!("{word}: expected {count}, got {:?}", word_counts.get(word).map(|found| found.total))
-        })
-        .collect();
-    ensure!(mismatches.is_empty(), "{} counts are wrong: {}", mismatches.len(), mismatches.join("; "));
-    println!("all {} counts are correct ({} words total)\n", expected.len(), expected.values().sum::<u64>());
-
-    let status = cluster.status(cluster.first_running()?)?;
-    print!("{}", report::top_words(&word_counts, &status)?);
-    print!("{}", report::distribution(&calls, &status));
+    let [first, others @ ..] = &mut counters;
+    let keep_adding = |counter: &mut Counter, stop: &AtomicBool| {
+        while !stop.load(Ordering::Relaxed) {
+            counter.add()?;
+        }
+        counter.add()
+    };
+    run_clients_during(others, keep_adding, || kill_owner(cluster, first))?;
+    print_objects(&counters);
+    println!("every call was counted exactly once");
     Ok(())
 }
 
-/// Counts the words, and kills the leader halfway through.
-fn stream_and_kill(
-    cluster: &mut Cluster,
-    text: &str,
-    is_interrupted: &AtomicBool,
-) -> Result<BTreeMap<String, u64>> {
-    let (nodes, half, completed_calls) =
-        (urls(cluster), tokenizer::words(text).count() / 2, AtomicUsize::new(0));
-    thread::scope(|scope| {
-        let stream = scope.spawn(|| stream::add_all(&nodes, text, is_interrupted, &completed_calls));
-        while completed_calls.load(Ordering::Relaxed) < half && !stream.is_finished() {
-            thread::sleep(POLL);
-        }
-        let kill_result = if stream.is_finished() { Ok(()) } else { failover::kill_leader(cluster) };
-        let calls = stream.join().map_err(|_| anyhow!("the stream of calls panicked"))??;
-        kill_result.map(|()| calls)
-    })
+/// Kills the node of an object, and calls the object until another node replies.
+fn kill_owner(cluster: &mut Cluster, counter: &mut Counter) -> Result<()> {
+    let is_owner = |index: &usize| cluster.id_of(*index).is_ok_and(|id| id == counter.node);
+    let owner = (0..NODES).find(is_owner).context("the object's node is not in the cluster")?;
+    println!("killing {}, the node of {}, with kill -9 while calls are in flight", counter.node, counter.key);
+    let started = Instant::now();
+    cluster.kill(owner)?;
+    counter.add()?;
+    println!("{} replied again after {:.2} s", counter.key, started.elapsed().as_secs_f64());
+    Ok(())
 }
 
-fn urls(cluster: &Cluster) -> Vec<String> {
-    cluster.running().map(|node| cluster.url(node.index, "")).collect()
+fn print_objects(counters: &[Counter]) {
+    println!("\n{:<10} {:>6}  node", "object", "count");
+    for Counter { key, count, node, .. } in counters {
+        println!("{key:<10} {count:>6}  {node}");
+    }
+    println!();
 }
 
 /// Keeps the cluster running for the user to try, until Ctrl-C.
@@ -166,7 +128,7 @@ fn leave_running(cluster: &Cluster) -> Result<()> {
     println!("  export SHARDLOOM_SERVER={}", cluster.url(first, ""));
     println!("  export SHARDLOOM_ADMIN_TOKEN={}", cluster.token());
     println!("  {} status", artefacts::binary()?.display());
-    println!("  curl -X POST {}", cluster.url(first, &format!("/v1/call/{WORKLOAD}/shardloom")));
+    println!("  curl -d 1 {}", cluster.url(first, &format!("/v1/call/{WORKLOAD}/{}/add", KEYS[0])));
     let mut signals = Signals::new([SIGINT, SIGTERM])?;
     if signals.forever().next().is_none() {
         bail!("cannot wait for Ctrl-C");
