@@ -6,8 +6,7 @@
 //! - [`operations`]: one file per operation, with its validation, effect, event and audit summary.
 //!   [`ControlCommand`] lists them all in wire order.
 //! - [`ControlState`]: the replicated state, and the code that applies an entry.
-//! - [`level`]: format levels, which determine the formats that nodes can read. [`features`] lists the
-//!   level that introduced each feature.
+//! - [`level`]: format levels, which determine the formats that nodes can read.
 //! - The parts of the state: members ([`member`]), workloads ([`versions`]), [`releases`], [`exclusions`],
 //!   [`certificates`], [`admin_operations`], [`restores`], [`settings`], and API [`access`].
 //! - Records for operators: [`events`], the [`audit`] log, and the [`history`] of each shard.

@@ -24,7 +24,7 @@ export class AskError extends Failed {
   private constructor();
   /**
    * - `invalid`: no question can have this key, method or body.
-   * - `refused`: there is no grant or no such workload, or the call is a question itself.
+   * - `refused`: there is no grant or no such workload, or the call is a question from another object or from `shardloom query`.
    * - `declined`: the object has refused, or answered with a status from 300 to 499.
    * - `failed`: it has trapped, tried to write or answered too much, or nobody has answered in time.
    */
