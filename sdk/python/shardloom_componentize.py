@@ -29,6 +29,7 @@ INTERFACES = {
     "wasi:config@0.2.0-rc.1": "store",
     "wasi:http@0.2.0": "outgoing-handler types",
     "wasi:io@0.2.0": "poll streams",
+    "wasi:keyvalue@0.2.0-draft": "atomics store",
     "wasi:keyvalue@0.2.0-draft2": "atomics store",
     "wasi:logging@0.1.0-draft": "logging",
 }
@@ -167,7 +168,7 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
     places = [handler.parent, HERE, *paths]
     with tempfile.TemporaryDirectory() as work:
         Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(handler.stem, world.startswith(CLASS_WORLDS)))
-        command = compiler_command(wit, world)
+        command = [*compiler_command(wit, world), "componentize"]
         for path in [*places, work]:
             command += ["-p", str(path)]
         try:
@@ -192,7 +193,7 @@ def append_custom_section(component: Path, name: str, content: bytes) -> None:
 
 
 def compiler_command(wit: Path, world: str) -> list[str]:
-    """Returns the start of a command that builds a component with the bindings that the SDK imports."""
+    """Returns the compiler with the options that generate the bindings that the SDK imports."""
     command = [tool(), "-d", str(wit), "-w", world, "--bindings-module", "wit_world"]
     for package, interfaces in INTERFACES.items():
         name, _, version = package.partition("@")
@@ -201,7 +202,7 @@ def compiler_command(wit: Path, world: str) -> list[str]:
             command += ["--import-interface-name", f"{name}/{interface}@{version}={module}"]
     for interface, module in EXPORTS.items():
         command += ["--export-interface-name", f"{interface}={module}"]
-    return [*command, "componentize"]
+    return command
 
 
 def located(said: str, places: list[Path]) -> str:

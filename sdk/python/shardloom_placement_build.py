@@ -58,7 +58,7 @@ def build(source: Path, world: str, wit: Path, out: Path) -> None:
     adapter = ADAPTERS[world]
     with tempfile.TemporaryDirectory() as work:
         Path(work, f"{ENTRY}.py").write_text(ENTRY_SOURCE.format(adapter=adapter, module=source.stem))
-        command = [*compiler_command(wit, world), "--stub-wasi"]
+        command = [*compiler_command(wit, world), "componentize", "--stub-wasi"]
         for path in [*places, work]:
             command += ["-p", str(path)]
         run([*command, ENTRY, "-o", str(out)], places)

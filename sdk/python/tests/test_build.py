@@ -1,11 +1,12 @@
 """What goes into a component beside its handler, and what cannot."""
 
+import subprocess
 import tempfile
 import unittest
 from importlib import import_module
 from pathlib import Path
 
-from shardloom_componentize import explained, world_of
+from shardloom_componentize import CLASS_WORLD, COMMON, HERE, SQL_WORLDS, compiler_command, explained, world_of
 from shardloom_late import defines_coroutines
 from shardloom_preload import ENCODINGS, MODULES
 
@@ -44,6 +45,15 @@ class Building(unittest.TestCase):
             ]:
                 handler.write_text(f"import asyncio\nfrom shardloom_guest import {modules}\nHandler = None")
                 self.assertEqual(world_of(handler), expected)
+
+    def test_interfaces_have_short_module_names_in_every_world(self) -> None:
+        unused = {"error", "random", "__init__"}
+        for world in [CLASS_WORLD, COMMON["http-proxy"], "http-proxy-placed", *SQL_WORLDS.values()]:
+            with self.subTest(world), tempfile.TemporaryDirectory() as work:
+                options = compiler_command(HERE.parent.parent / "wit", f"{world}-sending")
+                subprocess.run([*options, "bindings", f"{work}/out"], check=True, capture_output=True)
+                nested = {file.stem for file in Path(work).glob("out/wit_world/*/*/*/*.py")}
+                self.assertEqual(nested - unused, set())
 
     def test_source_is_decoded_as_python_does(self) -> None:
         source = "IncomingHandler = 'Zürich'"

@@ -9,6 +9,7 @@ import { BACKOFF_MS_DEFAULT, MAX_BACKOFF_MS_DEFAULT, NAME_CHARACTERS_MAX, RETRIE
 /** @typedef {{ retries: number, backoff: number, maxBackoff: number, timeout: number, hasOwnRetries?: boolean }} RetryPolicy */
 
 export const DEFAULT_POLICY = { retries: RETRIES_DEFAULT, backoff: BACKOFF_MS_DEFAULT, maxBackoff: MAX_BACKOFF_MS_DEFAULT, timeout: TIMEOUT_MS_DEFAULT };
+const POLICY_OPTIONS = Object.keys(DEFAULT_POLICY);
 
 /**
  * @param {unknown} name
@@ -29,9 +30,17 @@ export function checkedName(name, noun) {
  */
 function checkedOptions(options, known, label) {
   if (typeof options !== "object" || options === null || options instanceof Date) throw new TypeError(`the options of ${label} must be an object, such as { timeout: "30s" }`);
-  const unknown = Object.keys(options).find((name) => !known.includes(name));
-  if (unknown !== undefined) throw new TypeError(`${label} has no option "${unknown}". It accepts ${known.join(", ")}`);
+  const names = Object.keys(options);
+  for (let index = 0, name; (name = names[index]) !== undefined; index++) {
+    if (!known.includes(name)) throw new TypeError(`${label} has no option "${name}". It accepts ${known.join(", ")}`);
+  }
   return Object(options);
+}
+
+/** @type {(options: Record<string, unknown>, name: keyof typeof DEFAULT_POLICY, label: string) => number} */
+function durationOf(options, name, label) {
+  const given = options[name];
+  return given === undefined || given === null ? DEFAULT_POLICY[name] : millisecondsOf(given, `the ${name} of ${label}`);
 }
 
 /**
@@ -40,17 +49,17 @@ function checkedOptions(options, known, label) {
  * @returns {RetryPolicy}
  */
 export function policyOf(options, label) {
-  const given = checkedOptions(options, Object.keys(DEFAULT_POLICY), label);
+  const given = checkedOptions(options, POLICY_OPTIONS, label);
   const { retries = RETRIES_DEFAULT } = given;
   if (typeof retries === "object" && retries !== null) throw new TypeError(`the retries of ${label} must be a whole number, not an object: write { retries: 3, backoff: "1s" }`);
   if (typeof retries !== "number" || retries < 0 || Math.floor(retries) !== retries) throw new RangeError(`the retries of ${label} must be a whole number or Infinity, got ${retries}`);
-  const duration = (/** @type {keyof typeof DEFAULT_POLICY} */ name) => millisecondsOf(given[name] ?? DEFAULT_POLICY[name], `the ${name} of ${label}`);
-  const timeout = duration("timeout");
+  const timeout = durationOf(given, "timeout", label);
   if (timeout === 0 || timeout > TIMEOUT_MS_MAX) {
     throw new RangeError(`the timeout of ${label} must be between 1 ms and ${TIMEOUT_MS_MAX / 60_000} minutes. To wait longer, use step.sleep or step.waitFor`);
   }
-  const backoff = duration("backoff");
-  return { retries, backoff, maxBackoff: given.maxBackoff === undefined ? Math.max(backoff, MAX_BACKOFF_MS_DEFAULT) : duration("maxBackoff"), timeout, hasOwnRetries: given.retries !== undefined };
+  const backoff = durationOf(given, "backoff", label);
+  const maxBackoff = given.maxBackoff === undefined ? Math.max(backoff, MAX_BACKOFF_MS_DEFAULT) : durationOf(given, "maxBackoff", label);
+  return { retries, backoff, maxBackoff, timeout, hasOwnRetries: given.retries !== undefined };
 }
 
 /**

@@ -6,7 +6,6 @@ import { StepError } from "./errors.js";
 import * as journal from "./journal.js";
 import { hasResult } from "./journal.js";
 import { STEPS_MAX } from "./limits.js";
-import { policyOf } from "./options.js";
 import { PendingSteps } from "./pending-steps.js";
 import { onRaceEnd } from "./races.js";
 
@@ -20,8 +19,7 @@ import { onRaceEnd } from "./races.js";
  * @typedef {object} StepDefinition
  * @property {Kind} kind
  * @property {string} name
- * @property {{ run: () => unknown, options: unknown, policy: import("./options.js").RetryPolicy }} [body] Its policy is the default
- * until the step is known to be unfinished.
+ * @property {{ run(): unknown, policy: import("./options.js").RetryPolicy }} [body]
  * @property {number | undefined} [wakeAt] The end of a sleep or a timeout, if the step starts now.
  * @property {{ workload: string, key: string, method: string, json: string }} [call]
  */
@@ -209,8 +207,6 @@ export class Replay {
     } else {
       if (row !== undefined) this.unreached.delete(row);
       if (row?.skipped) this.reachedAgain.push(row);
-      const { body } = definition;
-      if (body?.options !== undefined && !hasResult(row)) body.policy = policyOf(body.options, labelOf(definition));
       return Object.assign(definition, { count, row, frame: context.current });
     }
     return undefined;

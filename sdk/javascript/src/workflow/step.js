@@ -4,7 +4,7 @@ import { expectText } from "../bytes.js";
 import { checkSignal, encodeArguments } from "../class/encoding.js";
 import { errorText } from "./errors.js";
 import { CALL_TIMEOUT_MS_DEFAULT } from "./limits.js";
-import { DEFAULT_POLICY, checkedName, timeoutTime, wakeTime } from "./options.js";
+import { DEFAULT_POLICY, checkedName, policyOf, timeoutTime, wakeTime } from "./options.js";
 import { labelOf, never } from "./replay.js";
 
 /**
@@ -17,7 +17,8 @@ function withBody(kind, given) {
   const options = given.length > 2 ? given[1] : undefined;
   const body = given.length > 2 ? given[2] : given[1];
   if (typeof body !== "function") throw new TypeError(`the last argument of ${labelOf({ kind, name })} must be a function, such as () => work()`);
-  return { kind, name, body: { run: () => body(), options, policy: DEFAULT_POLICY } };
+  const policy = options === undefined ? DEFAULT_POLICY : policyOf(options, labelOf({ kind, name }));
+  return { kind, name, body: { run: () => body(), policy } };
 }
 
 /**
