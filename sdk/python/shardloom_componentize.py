@@ -70,6 +70,10 @@ COMMON = {"http-proxy": "http-proxy-common", "http-proxy-sending": "http-proxy-c
 LOG = {"shardloom_log", "shardloom_http", "shardloom_http.log", "shardloom_http.*"}
 #: The error of `shardloom_top.FAILED`. Placement projects do not have that module.
 TOP_LEVEL_FAILED = "top-level code uses values that exist only on a node"
+#: A traceback's entry for the build's own code, or for Python's import system.
+BUILD_FRAME = re.compile(
+    r'^  File "(.*\bshardloom_(entry|building|top|placement_adapter)\.py|.*\bimportlib\b.*)", line .*\n(    .*\n)*', re.MULTILINE
+)
 CUSTOM_SECTION_ID = b"\0"
 #: The module that the compiler is given: it imports the handler, and registers its export.
 ENTRY = "shardloom_entry"
@@ -226,16 +230,25 @@ def run(command: list[str], places: list[Path]) -> None:
             # The errors have their own lines, and the traceback would add nothing.
             raise SystemExit(f"the build failed, because {TOP_LEVEL_FAILED}")
         said = located(done.stdout, places)
-        raise SystemExit(f"componentize-py failed:\n{said}{explained(said, env.get('VIRTUAL_ENV'))}")
+        raise SystemExit(f"{project_traceback(said)}{explained(said, env.get('VIRTUAL_ENV'))}")
+
+
+def project_traceback(output: str) -> str:
+    """Reduces the compiler's output to the exception of the project's code, if there is one."""
+    # The compiler raises an AssertionError with the component's output, and then repeats the exception.
+    found = re.search(r"^AssertionError: .*?^(Traceback .*?)(\n+Caused by:.*)?\Z", output, re.MULTILINE | re.DOTALL)
+    return BUILD_FRAME.sub("", found[1]).rstrip() if found else f"componentize-py failed:\n{output}"
 
 
 def explained(said: str, venv: str | None) -> str:
-    """Names the packages that a build has failed for because a part of them is compiled for this machine."""
+    """Returns advice if a package is missing, or has a part that is compiled for this machine."""
     packages = [path for path in Path(venv or os.devnull).glob("lib/*/site-packages") if path.is_dir()]
     parts = {part.relative_to(place).parts[0].split(".")[0] for place in packages for part in place.rglob("*.so")}
     named = sorted(part for part in parts if re.search(rf"\b{re.escape(part)}\b", said))
     if not named:
-        return ""
+        install = os.environ.get("SHARDLOOM_PIP_INSTALL", "pip install PACKAGE")
+        advice = f"\nPackages are loaded only from the project's virtual environment. To add one, run `{install}`"
+        return advice if "ModuleNotFoundError" in said else ""
     return (
         f"\n{', '.join(named)}: contains native code, which cannot run in a component. Use a pure Python"
         " version of this package, or an alternative."

@@ -6,6 +6,7 @@ import unittest
 from importlib import import_module
 from pathlib import Path
 
+import shared_node
 from shardloom_componentize import CLASS_WORLD, COMMON, HERE, SQL_WORLDS, compiler_command, explained, world_of
 from shardloom_late import defines_coroutines
 from shardloom_preload import ENCODINGS, MODULES
@@ -54,6 +55,17 @@ class Building(unittest.TestCase):
                 subprocess.run([*options, "bindings", f"{work}/out"], check=True, capture_output=True)
                 nested = {file.stem for file in Path(work).glob("out/wit_world/*/*/*/*.py")}
                 self.assertEqual(nested - unused, set())
+
+    def test_failed_build_shows_only_the_frames_of_the_project(self) -> None:
+        with tempfile.TemporaryDirectory() as project:
+            handler = Path(project, "handler.py")
+            for line, ending in [("undefined", "'undefined' is not defined"), ("import absent", "install PACKAGE`")]:
+                handler.write_text(f"from shardloom_guest import Durable\n{line}\n")
+                with self.assertRaises(SystemExit) as failure:
+                    shared_node.build(handler, "broken")
+                message = str(failure.exception)
+                self.assertRegex(message, r'\ATraceback .*\n  File ".*handler.py", line 2')
+                self.assertEqual((message.count("File "), message.endswith(ending)), (1, True), message)
 
     def test_source_is_decoded_as_python_does(self) -> None:
         source = "IncomingHandler = 'Zürich'"

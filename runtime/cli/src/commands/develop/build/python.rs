@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, anyhow, bail};
+use anyhow::{Context, bail};
 
 use super::tool::{PYTHON_INSTALL_HINT, pip_install, run, succeeds, tool};
 use super::{WIT, venv};
@@ -44,11 +44,5 @@ pub(super) fn build(directory: &Path, out: &Path, kind: ProjectKind) -> anyhow::
     }
     // componentize-py loads packages from `VIRTUAL_ENV`, or from the system if it is unset.
     script.env("VIRTUAL_ENV", venvs.first().map_or(empty_venv.path(), PathBuf::as_path));
-    run(&mut script).map_err(|error| {
-        let install = pip_install(directory, "PACKAGE");
-        anyhow!(
-            "{error:#}. Packages are loaded only from the project's virtual environment; to add a \
-            missing one, run `{install}`"
-        )
-    })
+    run(script.env("SHARDLOOM_PIP_INSTALL", pip_install(directory, "PACKAGE")))
 }
