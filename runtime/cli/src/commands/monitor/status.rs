@@ -253,6 +253,9 @@ fn format_replicas(status: &ClusterStatus) -> String {
         None if under_replicated_shards > 0 => {
             format!("{replicas_wanted} replicas configured, {under_replicated_shards} shard(s) have fewer")
         }
+        None if status.pools.iter().any(|pool| pool.replicas != replicas_wanted) => {
+            format!("{replicas_wanted} replica(s) each, unless their pool has another number")
+        }
         None => format!("{replicas_wanted} replica(s) each"),
     }
 }
