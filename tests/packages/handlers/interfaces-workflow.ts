@@ -2,7 +2,7 @@
 
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Shape = "sequence" | "parallel" | "pipelines" | "signals" | "calls" | "sleeps" | "approvals" | "flaky";
+type Shape = "sequence" | "parallel" | "pipelines" | "signals" | "calls" | "sleeps" | "approvals" | "flaky" | "ten failures";
 
 function failIf(fails: boolean) {
   if (fails) throw new Error("try again");
@@ -15,7 +15,9 @@ export default class Shapes extends Workflow {
     if (shape === "parallel") await Promise.all(indexes.map(work));
     if (shape === "pipelines") await Promise.all(indexes.slice(count / 2).map((index) => work(index).then(() => work(-index))));
     if (shape === "sequence") for (const index of indexes) await work(index);
-    if (shape === "flaky") for (const index of indexes) await step.do("try", { backoff: 1 }, () => failIf(index % 10 === 0 && step.attempt === 1));
+    const attempt = (index: number, period: number) => step.do("try", { backoff: 1 }, () => failIf(index % period === 0 && step.attempt === 1));
+    if (shape === "flaky") for (const index of indexes) await attempt(index, 10);
+    if (shape === "ten failures") for (const index of indexes) await attempt(index, count / 10);
     if (shape === "signals") for (let taken = 0; taken < count; taken++) await step.waitFor("next");
     if (shape === "calls") await Promise.all(indexes.map((index) => step.call(`call ${index}`, "interfaces", `${this.key}-${index}`).put(index)));
     if (shape === "sleeps") await Promise.all(indexes.map((index) => step.sleep(`sleep ${index}`, 2 * index)));

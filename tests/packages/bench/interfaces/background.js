@@ -45,6 +45,7 @@ export const cases = [
   withWrites("Workflow: steps in Promise.all (100)", 100, workflow("parallel")),
   withWrites("Workflow: pairs of steps in Promise.all (100)", 100, workflow("pipelines")),
   withWrites("Workflow: steps of which a tenth fail once (100)", 100, workflow("flaky")),
+  withWrites("Workflow: steps of which ten fail once (100)", 100, workflow("ten failures")),
   withWrites("Workflow: signals (100)", 100, workflow("signals")),
   withWrites("Workflow: calls in Promise.all (100)", 100, workflow("calls")),
   withWrites("Workflow: sleeps in Promise.all (100)", 100, workflow("sleeps")),

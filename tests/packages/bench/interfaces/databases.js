@@ -47,6 +47,20 @@ export const cases = [
     ...rowsOf(500, (row) => rowsOf(200 * scale, (column) => (row * column) % 1000).join()),
   ]),
   {
+    name: "CLI: import CSV of 500 rows that omits a column with a default (200 columns)",
+    baseline: "sqlite3 .import",
+    async prepare({ path, key, scale, run, cli }) {
+      const header = rowsOf(200 * scale - 1, (column) => `c${column}`).join();
+      const rows = rowsOf(500, (row) => rowsOf(200 * scale - 1, (column) => (row * column) % 1000).join());
+      writeFileSync(path("rows.csv"), `${[header, ...rows].join("\n")}\n`);
+      await cli("sql", WORKLOAD, key, "--write", `CREATE TABLE rows(${header}, added DEFAULT 7)`);
+      return {
+        ours: () => cli("sql", WORKLOAD, key, "--import", path("rows.csv")),
+        theirs: () => run("sqlite3", path("plain.db"), `.import --csv ${path("rows.csv")} rows`),
+      };
+    },
+  },
+  {
     name: "CLI: import a dump (6 MB)",
     baseline: "sqlite3 .read",
     async prepare(context) {
