@@ -73,7 +73,6 @@ struct FailoverStats {
 
 impl Failover {
     pub(crate) fn run(self) -> Result<()> {
-        let mut cluster = start_cluster(self.shards)?;
         let mut results = Vec::new();
         for case in [FailoverCase::Owner, FailoverCase::Leader, FailoverCase::Halt] {
             if self.case.is_some_and(|selected_case| selected_case != case) {
@@ -81,7 +80,8 @@ impl Failover {
             }
             let mut outcome = FailoverStats::default();
             for run in 1..=self.runs {
-                self.run_once(&mut cluster, case, &mut outcome)
+                // One cluster would quarantine the node that fails again and again.
+                self.run_once(&mut start_cluster(self.shards)?, case, &mut outcome)
                     .with_context(|| format!("{}, run {run}", case.name()))?;
                 eprintln!("{}: run {run} of {} done", case.name(), self.runs);
             }
@@ -137,9 +137,6 @@ impl Failover {
         eprintln!("{}: longest gap {victims:.3?}, of other shards {others_gap:.3?}", case.name());
         if victims >= AFTER || others_gap >= AFTER {
             eprintln!("{}", cluster.logs());
-        }
-        if case != FailoverCase::Halt {
-            cluster.restart(victim)?;
         }
         Ok(())
     }
