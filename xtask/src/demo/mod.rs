@@ -12,6 +12,7 @@ use clap::Args;
 use indicatif::ProgressBar;
 use shardloom_harness::clients::{run_clients, run_clients_during};
 use shardloom_harness::cluster::Cluster;
+use shardloom_harness::http::call_path;
 use shardloom_harness::mount::DiskKind;
 use shardloom_harness::network::Network;
 use shardloom_harness::{ClusterOptions, artefacts};
@@ -128,7 +129,7 @@ fn leave_running(cluster: &Cluster) -> Result<()> {
     println!("  export SHARDLOOM_SERVER={}", cluster.url(first, ""));
     println!("  export SHARDLOOM_ADMIN_TOKEN={}", cluster.token());
     println!("  {} status", artefacts::binary()?.display());
-    println!("  curl -d 1 {}", cluster.url(first, &format!("/v1/call/{WORKLOAD}/{}/add", KEYS[0])));
+    println!("  curl -d 1 '{}'", cluster.url(first, &call_path(WORKLOAD, KEYS[0], "add")));
     let mut signals = Signals::new([SIGINT, SIGTERM])?;
     if signals.forever().next().is_none() {
         bail!("cannot wait for Ctrl-C");
