@@ -253,16 +253,20 @@ fn format_replicas(status: &ClusterStatus) -> String {
         None if under_replicated_shards > 0 => {
             format!("{replicas_wanted} replicas configured, {under_replicated_shards} shard(s) have fewer")
         }
-        None if status.pools.iter().any(|pool| pool.replicas != replicas_wanted) => {
-            format!("{replicas_wanted} replica(s) each, unless their pool has another number")
+        None => {
+            let counts = status.pools.iter().map(|pool| pool.replicas);
+            match (counts.clone().min(), counts.max()) {
+                (Some(min), Some(max)) if min < max => format!("{min} to {max} replicas each, by pool"),
+                (count, _) => format!("{} replica(s) each", count.unwrap_or(replicas_wanted)),
+            }
         }
-        None => format!("{replicas_wanted} replica(s) each"),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use shardloom_api::nodes::Node;
+    use shardloom_api::pools::Pool;
 
     use super::*;
 
@@ -290,6 +294,8 @@ mod tests {
         let mut status =
             ClusterStatus { replicas: 3, replicas_possible: Some(3), ..ClusterStatus::default() };
         assert_eq!(format_replicas(&status), "3 replica(s) each");
+        status.pools = [3, 2].map(|replicas| Pool { replicas, ..Pool::default() }).into();
+        assert_eq!(format_replicas(&status), "2 to 3 replicas each, by pool");
         status.shards.under_replicated = 5;
         assert_eq!(format_replicas(&status), "3 replicas configured, 5 shard(s) have fewer");
     }
