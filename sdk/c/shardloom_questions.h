@@ -9,7 +9,7 @@
 enum sl_ask_tag {
   // No question can have this key, method or body.
   SL_ASK_INVALID = SHARDLOOM_SHARD_QUESTIONS_ASK_ERROR_INVALID,
-  // There is no grant or no such workload, or the call is a question itself.
+  // There is no grant or no such workload, or the call is a question from another object or from `shardloom query`.
   SL_ASK_REFUSED = SHARDLOOM_SHARD_QUESTIONS_ASK_ERROR_REFUSED,
   // The object does not want to answer; the words are its own.
   SL_ASK_DECLINED = SHARDLOOM_SHARD_QUESTIONS_ASK_ERROR_DECLINED,

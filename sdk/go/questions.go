@@ -16,7 +16,7 @@ type AskCase = host.AskCase
 const (
 	// No question can have this key, method or body.
 	AskInvalid = host.AskInvalid
-	// There is no grant or no such workload, or the call is a question itself.
+	// There is no grant or no such workload, or the call is a question from another object or from `shardloom query`.
 	AskRefused = host.AskRefused
 	// The object does not want to answer; the words are its own.
 	AskDeclined = host.AskDeclined
