@@ -290,7 +290,7 @@ export function handlerFor(definition) {
   function succeed(session, reply) {
     session.flush();
     const outcome = session.invocation?.outcome;
-    if (session.isStale) resident = undefined;
+    if (session.isStale) resident = session.successor();
     else if (session.invocation?.isResident) resident = session;
     else if (session.invocation?.wantsPromotion) reply = { ...reply, headers: [...reply.headers, [PROMOTED_HEADER, "true"]] };
     session.invocation = undefined;

@@ -25,6 +25,8 @@ export class Session {
   background;
   /** True if a resident object must not be used for another call. */
   isStale = false;
+  /** @type {import("../workflow/stored-steps.js").StoredSteps | undefined} A workflow's steps, which outlive a stale object. */
+  storedSteps;
   /** @type {(() => void)[] | undefined} */
   #deferred;
 
@@ -35,6 +37,12 @@ export class Session {
   constructor(definition, key) {
     this.definition = definition;
     this.key = key;
+  }
+
+  /** Returns the session that replaces a stale one, if it has anything to keep. */
+  successor() {
+    const { storedSteps } = this;
+    return storedSteps && this.invocation?.isResident ? Object.assign(new Session(this.definition, this.key), { storedSteps }) : undefined;
   }
 
   /** Returns the running call, or throws if it has ended. */

@@ -21,6 +21,7 @@ import { Replay } from "./replay.js";
 import { resume } from "./resume.js";
 import * as pendingSignals from "./signals.js";
 import { stepApi } from "./step.js";
+import { StoredSteps } from "./stored-steps.js";
 import { Turn } from "./turn.js";
 
 export { StepError } from "./errors.js";
@@ -182,7 +183,7 @@ export class Workflow extends Durable {
     // A deploy may have extended the retention since the timer was set.
     if (!journal.isActive(run)) return Date.now() < run.updatedAt + retention ? journal.scheduleTurn(run, run.updatedAt + retention) : erase();
     const isNew = this.#replay === undefined;
-    const replay = (this.#replay ??= new Replay());
+    const replay = (this.#replay ??= new Replay(session.storedSteps ?? new StoredSteps()));
     const turn = new Turn(session, run, replay);
     this.#isInTurn = true;
     if (isNew) replay.start(() => Object(this).run(stepApi(replay, run.id), ...journal.readInput()));
@@ -191,7 +192,7 @@ export class Workflow extends Durable {
 
   /** Makes the next turn replay `run` on a new object, because the journal has changed outside a turn. */
   #dropReplay() {
-    sessionOf(this).isStale = true;
+    Object.assign(sessionOf(this), { isStale: true, storedSteps: undefined });
   }
 
   /** @param {string} method */

@@ -68,8 +68,8 @@ export const writeInput = (json) => state.set(INPUT, json);
 /** @param {Uint8Array} json */
 export const writeResult = (json) => state.set(RESULT, json);
 
-/** @type {(index: number) => unknown} */
-export const readOutput = (index) => state.getJson(OUTPUTS + padded(index));
+/** @type {(index: number) => string | undefined} Returns JSON. */
+export const readOutput = (index) => state.getText(OUTPUTS + padded(index));
 
 /** @type {(index: number, json: Uint8Array) => void} */
 export const writeOutput = (index, json) => state.set(OUTPUTS + padded(index), json);

@@ -3,7 +3,6 @@
 import { CallSeries, whenIdle } from "../call.js";
 import { context } from "../context.js";
 import { StepError } from "./errors.js";
-import * as journal from "./journal.js";
 import { hasResult } from "./journal.js";
 import { STEPS_MAX } from "./limits.js";
 import { PendingSteps } from "./pending-steps.js";
@@ -31,27 +30,18 @@ const METHODS = { do: "do", sleep: "sleep", wait: "waitFor", call: "call", compe
 /** @param {{ kind: Kind, name: string }} step */
 export const labelOf = ({ kind, name }) => `step.${METHODS[kind]}("${name}")`;
 
-/** @param {{ name: string, count: number }} step */
-const identityOf = ({ name, count }) => `${count}:${name}`;
-
 /** Stops the caller without an exception, so that no `catch` or `finally` block runs. */
 export const never = () => new Promise(() => {});
 
 /** @param {StepRecord} row */
 function mustBeReached(row) {
   if (row.skipped || row.status === "cancelled") return false;
-  if (row.kind === "compensation") return !hasResult(row);
-  return row.kind === "do" || row.kind === "call" || (row.kind === "wait" && hasResult(row));
+  if (row.kind === "do" || row.kind === "call") return true;
+  return row.kind === "compensation" ? !hasResult(row) : row.kind === "wait" && hasResult(row);
 }
-
-/** @param {StepRecord} row It has a result. */
-const resultOf = (row) => (row.status === "completed" ? Promise.resolve(journal.readOutput(row.index)) : Promise.reject(new StepError(row)));
 
 export class Replay {
   series = new CallSeries();
-  rows = journal.readSteps();
-  /** The rows that the journal check requires, and that the code has not reached. */
-  unreached = new Set(this.rows.filter(mustBeReached));
   pending = new PendingSteps();
   /** @type {Set<StepRequest>} The steps whose promises the code has not used. */
   unawaited = new Set();
@@ -69,14 +59,22 @@ export class Replay {
   attempt;
   /** Runs when the code starts a step, ends or stalls. */
   onChange = () => {};
-  #stored = new Map(this.rows.map((row) => [identityOf(row), row]));
-  #stepCount = this.rows.length;
+  #stepCount;
   /** @type {Map<string, number>} The number of steps of each name that the code has reached. */
   #counts = new Map();
   /** @type {Map<string, boolean>} */
   #patches = new Map();
   /** @type {Set<StepRequest>} The waits that have lost a race, and that no code has awaited since. Their signals would be lost. */
   #unread = new Set();
+
+  /** @param {import("./stored-steps.js").StoredSteps} stored */
+  constructor(stored) {
+    this.stored = stored;
+    this.rows = stored.rows;
+    /** The rows that the journal check requires, and that the code has not reached. */
+    this.unreached = new Set(stored.rows.filter(mustBeReached));
+    this.#stepCount = stored.rows.length;
+  }
 
   /** @param {() => unknown} run */
   start(run) {
@@ -127,6 +125,24 @@ export class Replay {
   }
 
   /**
+   * Returns the result of the next step with this name, if it has finished without overlapping another step. Such steps are
+   * most of a replay, and need neither their arguments nor a wait for idleness. The caller must start any other step.
+   *
+   * @param {Kind} kind
+   * @param {unknown} name
+   */
+  settled(kind, name) {
+    if (typeof name !== "string" || this.pending.size > 0 || (kind === "wait" && this.#unread.size > 0)) return undefined;
+    if (this.stall !== undefined || this.attempt?.isOpen || context.current.isInStep) return undefined;
+    const count = this.#counts.get(name) ?? 0;
+    const row = this.stored.find(name, count);
+    if (row?.kind !== kind || row.rowCount !== undefined || row.skipped || !hasResult(row)) return undefined;
+    this.#counts.set(name, count + 1);
+    this.unreached.delete(row);
+    return row.status === "completed" ? Promise.resolve(this.stored.output(row)) : Promise.reject(new StepError(row));
+  }
+
+  /**
    * Starts a step. The promise settles when its result is delivered.
    *
    * @param {StepDefinition} definition
@@ -134,10 +150,7 @@ export class Replay {
   step(definition) {
     const request = this.#match(definition);
     if (request === undefined) return never();
-    const { row } = request;
-    // A step that overlapped with no other needs no wait for idleness, which would dominate the cost of a replay.
-    const isSettled = row !== undefined && row.rowCount === undefined && hasResult(row) && this.pending.size === 0;
-    const promise = isSettled ? resultOf(row) : this.pending.add(request);
+    const promise = this.pending.add(request);
     let readers = 0;
     if (request.kind === "wait") onRaceEnd(promise, () => --readers === 0 && this.pending.has(request) && this.#unread.add(request));
     this.unawaited.add(request);
@@ -177,7 +190,7 @@ export class Replay {
   patched(id) {
     const name = `$patch:${id}`;
     if (!this.#patches.has(id)) {
-      const isPatched = this.#stored.has(identityOf({ name, count: 0 })) || this.unreached.size === 0;
+      const isPatched = this.stored.find(name, 0) !== undefined || this.unreached.size === 0;
       const request = isPatched ? this.#match({ kind: "patch", name }) : undefined;
       if (request !== undefined && request.row === undefined) this.markers.push(request);
       this.#patches.set(id, isPatched);
@@ -197,7 +210,7 @@ export class Replay {
     if (this.stall !== undefined || context.current.isInStep) return undefined;
     const count = this.#counts.get(name) ?? 0;
     this.#counts.set(name, count + 1);
-    const row = this.#stored.get(identityOf({ name, count }));
+    const row = this.stored.find(name, count);
     if (row !== undefined && row.kind !== kind) {
       this.stop(`the journal has ${labelOf(row)} where this version calls ${labelOf(definition)}: give the step a new name, or deploy the version that ran it`, "diverged");
     } else if (row === undefined && ++this.#stepCount > STEPS_MAX) {
@@ -216,7 +229,7 @@ export class Replay {
   #deliver(request) {
     const [promise, row] = [this.pending.take(request), /** @type {StepRecord} */ (request.row)];
     if (row.timedOut) this.#unread.delete(request);
-    if (row.status === "completed") promise.resolve(journal.readOutput(row.index));
+    if (row.status === "completed") promise.resolve(this.stored.output(row));
     else promise.reject(new StepError(row));
   }
 }

@@ -12,7 +12,6 @@ import { labelOf, never } from "./replay.js";
  * @param {unknown[]} given A name, optional options, and a function.
  */
 function withBody(kind, given) {
-  // Every replay runs this for each step, and destructuring would cost more than the rest.
   const name = checkedName(given[0], "step");
   const options = given.length > 2 ? given[1] : undefined;
   const body = given.length > 2 ? given[2] : given[1];
@@ -36,6 +35,12 @@ export function stepApi(replay, id) {
     }
   };
 
+  /** @type {(kind: import("./replay.js").Kind, method: (given: unknown[]) => unknown) => (...given: unknown[]) => unknown} */
+  const named = (kind, method) => {
+    const start = guarded(method);
+    return (...given) => replay.settled(kind, given[0]) ?? start(...given);
+  };
+
   /** @type {(target: unknown[], method: string, values: unknown[]) => unknown} */
   function call([first, workload, key, options], method, values) {
     const name = checkedName(first, "step");
@@ -53,14 +58,14 @@ export function stepApi(replay, id) {
     get attempt() {
       return replay.expectBody("step.attempt").attempts;
     },
-    do: guarded((given) => replay.step(withBody("do", given))),
+    do: named("do", (given) => replay.step(withBody("do", given))),
     compensate: guarded((given) => replay.compensate(withBody("compensation", given))),
     patched: guarded(([name]) => replay.patched(checkedName(name, "step"))),
-    sleep: guarded(([first, duration]) => {
+    sleep: named("sleep", ([first, duration]) => {
       const name = checkedName(first, "step");
       return replay.step({ kind: "sleep", name, wakeAt: wakeTime(duration, `the second argument of ${labelOf({ kind: "sleep", name })}`) });
     }),
-    waitFor: guarded(([first, options]) => {
+    waitFor: named("wait", ([first, options]) => {
       const name = checkedName(first, "signal");
       return replay.step({ kind: "wait", name, wakeAt: timeoutTime(options, labelOf({ kind: "wait", name })) });
     }),
@@ -68,7 +73,7 @@ export function stepApi(replay, id) {
       new Proxy({}, {
         get(_, method) {
           if (method === "then") return () => replay.stop("step.call has no method to call: write step.call(name, workload, key).method(arguments)");
-          return typeof method === "string" ? guarded((values) => call(target, method, values)) : undefined;
+          return typeof method === "string" ? guarded((values) => replay.settled("call", target[0]) ?? call(target, method, values)) : undefined;
         },
       }),
   };

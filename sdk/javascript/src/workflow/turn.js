@@ -73,6 +73,7 @@ export class Turn {
     this.#session.guard = undefined;
     const isSuspended = "until" in outcome;
     this.#session.isStale ||= !isSuspended;
+    this.#session.storedSteps = isSuspended ? this.#replay.stored : undefined;
     this.#session.current().wantsPromotion = isSuspended && this.#replay.rows.length > REPLAYED_STEPS_MAX;
     return this.#store(outcome, retention);
   }
@@ -196,8 +197,8 @@ export class Turn {
    */
   #rowOf(step) {
     const { name, count, kind } = step;
-    const { rows } = this.#replay;
-    if (step.row === undefined) rows.push((step.row = { index: rows.length, name, count, kind, status: "waiting", attempts: 0, startedAt: Date.now() }));
+    const { stored } = this.#replay;
+    if (step.row === undefined) stored.add((step.row = { index: stored.rows.length, name, count, kind, status: "waiting", attempts: 0, startedAt: Date.now() }));
     return step.row;
   }
 
