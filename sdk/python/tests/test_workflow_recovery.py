@@ -6,16 +6,30 @@ import sys
 import unittest
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from unittest.mock import patch
 
 # isort: off
 from shardloom_testing import Refused, world
 from shardloom_testing_objects import Objects
 
-from shardloom_guest import Conflict, call, internal, place, query
+from shardloom_guest import Conflict, call, internal, place, query, state
 from shardloom_guest.classes.dispatch import PROMOTED_HEADER
 from shardloom_guest.workflow import StepError, Workflow
+from shardloom_guest.workflow.journal import STEPS
 # isort: on
+
+
+def promotions():
+    """Keeps the instance that a reply asks to promote, as a node does."""
+    headers = []
+
+    def dispatch(objects, request):
+        reply = objects._dispatcher(replace(request, headers=[*request.headers, *headers]))
+        headers.extend(header for header in reply.headers if header[0] == PROMOTED_HEADER)
+        return reply
+
+    return patch.object(Objects, "_dispatch", dispatch)
 
 
 def deploy(script, **settings):
@@ -285,13 +299,8 @@ class CombinedSteps(Base):
             finally:
                 closed.append(1)
 
-        def dispatch(objects, request):
-            reply = objects._dispatcher(replace(request, headers=[*request.headers, *promotion]))
-            promotion.extend(header for header in reply.headers if header[0] == PROMOTED_HEADER)
-            return reply
-
-        replays, closed, promotion = [], [], []
-        with patch.object(Objects, "_dispatch", dispatch):
+        replays, closed = [], []
+        with promotions():
             run = deploy(script)
             world.advance(0)
             run.signal("first")
@@ -299,6 +308,27 @@ class CombinedSteps(Base):
             self.assertEqual((len(replays), len(closed), run.status()["step"]["name"]), (18, 17, "second"))
             run.cancel()
             self.assertEqual((len(replays), len(closed)), (18, 18))
+
+    def test_promoted_run_undoes_failed_attempts_without_reading_its_steps_again(self):
+        async def script(self, step):
+            def take(items):
+                item = items.pop()
+                if item >= 20 and step.attempt == 1:
+                    raise OSError("try again")
+                return [item + 1]
+
+            items = [0]
+            for _ in range(40):
+                items = await step.do("take", partial(take, items), backoff=0.001)
+            return items
+
+        with promotions(), patch.object(state, "scan", wraps=state.scan) as scan:
+            run = deploy(script)
+            world.advance(0)
+            scan.reset_mock()
+            world.advance(1)
+            self.assertNotIn(STEPS, [call.kwargs.get("prefix") for call in scan.call_args_list])
+            self.assertEqual(end(run), [40])
 
 
 class Calls(Base):

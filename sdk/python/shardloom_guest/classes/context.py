@@ -46,6 +46,10 @@ class Context:
         self.wants_promotion = False
         #: Ends the suspended code of a kept instance.
         self.close: Callable[[], None] | None = None
+        #: The instance of the class, between the calls of a resident object.
+        self.instance: Any = None
+        #: A workflow's journal, which outlives a stale instance.
+        self.journal: Any = None
         #: The coroutines of the exposed methods that the call has invoked.
         self.coroutines: list[CoroutineType[Any, Any, Any]] = []
         #: The `socket.data` values that the call has read, with their stored JSON, by socket ID.

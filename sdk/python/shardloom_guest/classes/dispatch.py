@@ -49,7 +49,7 @@ class Dispatcher:
     def __init__(self, cls: type[Durable]) -> None:
         self.definition = cls._shardloom_definition()
         #: The instances of resident objects, by key. On a node, there is at most one.
-        self.residents: dict[str, Durable] = {}
+        self.residents: dict[str, Context] = {}
         watch_coroutines()
 
     def with_codes(self, request: Request) -> Reply:
@@ -129,8 +129,9 @@ class Dispatcher:
         is_resident = request.header(RESIDENT_HEADER) == "true"
         is_resident |= is_promoted and request.method in _TURN_METHODS
         # The instance is kept again only if the call succeeds or is denied.
-        instance = previous = self.residents.pop(request.key, None) if is_resident else None
-        context = self._new_context(request) if instance is None else context_of(instance)
+        previous = self.residents.pop(request.key, None) if is_resident else None
+        context = previous or self._new_context(request)
+        instance = context.instance
         context.begin(request)
         context.is_resident = is_resident
         # Replay gives the fields of a workflow their values again.
@@ -155,19 +156,23 @@ class Dispatcher:
             if is_promoted and context.is_stale:
                 self._drop(request.key)
         except _Denied:
-            if previous is not None:
+            if previous is not None and previous.instance is not None:
                 self.residents[request.key] = previous
             raise
         finally:
             context.request = None
         if is_resident and not context.is_stale:
-            self.residents[request.key] = instance
+            context.instance = instance
+            self.residents[request.key] = context
+        elif is_resident and context.journal:
+            successor = self.residents[request.key] = self._new_context(request)
+            successor.journal = context.journal
         return reply
 
     def _drop(self, key: str) -> None:
-        instance = self.residents.pop(key, None)
-        if instance is not None and (close := context_of(instance).close):
-            close()
+        context = self.residents.pop(key, None)
+        if context is not None and context.close:
+            context.close()
 
     def _new_context(self, request: Request) -> Context:
         return Context(request.key, self.definition.cls._shardloom_reserved_prefix)

@@ -218,6 +218,8 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         replay, signature = self._shardloom_replay, self._shardloom_run
         if replay is None:
             args, kwargs = signature.read_arguments(state.get(INPUT) or b"")
+            if context.journal:
+                journal.take_steps_of(context.journal)
             replay = self._shardloom_replay = Replay(journal)
             step = Step(replay, self._shardloom_signals or {})
             replay.start(lambda: self.run(step, *args, **kwargs))
@@ -231,6 +233,7 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         finally:
             if not can_continue:
                 self._shardloom_drop_replay()
+            context.journal = replay.journal if replay.journal.is_active else None
 
     def _shardloom_compensate(self) -> str | None:
         """An older SDK lacks this method, and so cannot take the run for a finished one."""
@@ -244,7 +247,7 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
     def _shardloom_drop_replay(self) -> None:
         """Makes the next turn replay `run` on a new object."""
         context, replay, self._shardloom_replay = context_of(self), self._shardloom_replay, None
-        context.is_stale = True
+        context.is_stale, context.journal = True, None
         if replay:
             context.blocked = OUTSIDE_STEP
             replay.close()

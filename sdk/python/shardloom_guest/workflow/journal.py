@@ -28,6 +28,8 @@ PROGRESS_FIELDS = ("stepIndex", "pending", "completions", "hasStalled", "skipUnr
 #: A longer `pending` starts with the sleep or wait that is due first, so that a signal or a reply reads only
 #: that row.
 UNORDERED_PENDING_MAX = 8
+#: The largest result that stays in memory. A larger one takes more time to parse than to read.
+KEPT_OUTPUT_BYTES_MAX = 512
 
 
 def now_ms() -> int:
@@ -42,6 +44,7 @@ class Journal:
         self._retention_ms = math.inf if retention_ms is None else retention_ms
         #: Whether the current turn has written a step, which a discard or a rejection would lose.
         self.has_written = False
+        self._outputs: dict[int, bytes | None] = {}
         # An older SDK has continued the run since.
         if "stall" in run and run["stall"].get("at") != run["updatedAt"]:
             del run["stall"]
@@ -58,6 +61,10 @@ class Journal:
     @cached_property
     def steps(self) -> list[StepStatus]:
         return [_step(int(row.key[len(STEPS) :]), row.value) for row in state.scan(prefix=STEPS)]
+
+    def take_steps_of(self, earlier: Journal) -> None:
+        """Saves reading the steps again. All changes to them must have gone through `earlier`."""
+        self.steps, self._outputs = earlier.steps, earlier._outputs
 
     @property
     def is_active(self) -> bool:
@@ -103,7 +110,14 @@ class Journal:
         self.write_step(step)
 
     def output(self, step: StepStatus) -> bytes | None:
-        return state.get(f"{OUTPUTS}{step['index']:04}")
+        """The step must have completed."""
+        index = step["index"]
+        if index in self._outputs:
+            return self._outputs[index]
+        data = state.get(f"{OUTPUTS}{index:04}")
+        if len(data or b"") <= KEPT_OUTPUT_BYTES_MAX:
+            self._outputs[index] = data
+        return data
 
     def write_output(self, step: StepStatus, data: bytes) -> None:
         if data:

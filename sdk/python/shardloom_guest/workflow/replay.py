@@ -141,6 +141,11 @@ class Replay:
             raise RuntimeError(message)
         return self.running
 
+    def has_result(self, name: str) -> bool:
+        """Returns whether the next step with this name has already finished."""
+        row = self._stored.get((name, self._counts[name]))
+        return row is not None and _has_result(row)
+
     def step(self, request: StepRequest, read: Callable[[bytes | None], Any]) -> Awaitable[Any]:
         """Starts a step immediately. `read` converts its output."""
         if not self._match(request):

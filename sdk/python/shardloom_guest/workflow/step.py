@@ -129,8 +129,11 @@ class Step:
                 _require_plain(result, subject)
             return b"" if result is None else data
 
-        checked = _checked_body(name, body, encode, retries, backoff, max_backoff, timeout)
-        request = StepRequest("do", name, checked)
+        check_name(name, "step")
+        request = StepRequest("do", name)
+        # Checking the options of finished steps would be most of a replay.
+        if not self._replay.has_result(name):
+            request.body = _checked_body(name, body, encode, retries, backoff, max_backoff, timeout)
         return self._replay.step(request, lambda data: read_json(data or b"null", convert, subject))
 
     @_guarded
@@ -148,6 +151,7 @@ class Step:
 
         Call it before the step that it undoes, without `await`.
         """
+        check_name(name, "step")
         checked = _checked_body(name, body, lambda _: b"", retries, backoff, max_backoff, timeout)
         self._replay.compensate(StepRequest("compensation", name, checked))
 
@@ -219,7 +223,6 @@ def _checked_body(
     max_backoff: Duration | None,
     timeout: Duration,
 ) -> StepBody:
-    check_name(name, "step")
     if not callable(body):
         if inspect.iscoroutine(body):
             body.close()

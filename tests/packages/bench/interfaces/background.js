@@ -1,5 +1,8 @@
 // Jobs that continue after their call: timers, messages and workflows. Their baseline makes as many plain writes.
 
+import { copyFileSync } from "node:fs";
+import { join } from "node:path";
+
 import { Client } from "../../../../sdk/client-javascript/client.js";
 import { call, repeat, WORKLOAD } from "./http.js";
 
@@ -28,8 +31,8 @@ const object = (method) => (client, key, count) => {
   return finish(stub.get, () => stub[method](count), (data) => data === true);
 };
 
-const workflow = (shape) => (client, key, count) => {
-  const run = client.object("shapes", key);
+const workflow = (shape, workload = "shapes") => (client, key, count) => {
+  const run = client.object(workload, key);
   const start = async () => {
     await run.start(shape, count);
     if (shape === "signals") await repeat(count, () => run.signal("next"));
@@ -37,6 +40,21 @@ const workflow = (shape) => (client, key, count) => {
   };
   return finish(run.status, start, (status) => status?.status === "completed");
 };
+
+/** @type {Promise<unknown> | undefined} */
+let pythonDeploy;
+
+async function deployPython(node) {
+  const project = await node.createProject("python-shapes", "python", "counter");
+  copyFileSync(join(import.meta.dirname, "../../handlers/interfaces-workflow.py"), join(project, "handler.py"));
+  await node.cluster.command("deploy", project, "--callers", "open");
+}
+
+/** @returns {import("./main.js").Case} */
+function pythonWorkflow(name, shape) {
+  const job = withWrites(name, 100, workflow(shape, "python-shapes"));
+  return { ...job, prepare: (context) => (pythonDeploy ??= deployPython(context.node)).then(() => job.prepare(context)) };
+}
 
 export const cases = [
   withWrites("Timers: a chain (300)", 300, object("tick")),
@@ -50,4 +68,6 @@ export const cases = [
   withWrites("Workflow: calls in Promise.all (100)", 100, workflow("calls")),
   withWrites("Workflow: sleeps in Promise.all (100)", 100, workflow("sleeps")),
   withWrites("Workflow: waits in Promise.all (100)", 100, workflow("approvals")),
+  pythonWorkflow("Python workflow: steps in sequence (100)", "sequence"),
+  pythonWorkflow("Python workflow: steps of which a tenth fail once (100)", "flaky"),
 ];
