@@ -21,7 +21,6 @@ import { Replay } from "./replay.js";
 import { resume } from "./resume.js";
 import * as pendingSignals from "./signals.js";
 import { stepApi } from "./step.js";
-import { StoredSteps } from "./stored-steps.js";
 import { Turn } from "./turn.js";
 
 export { StepError } from "./errors.js";
@@ -183,7 +182,7 @@ export class Workflow extends Durable {
     // A deploy may have extended the retention since the timer was set.
     if (!journal.isActive(run)) return Date.now() < run.updatedAt + retention ? journal.scheduleTurn(run, run.updatedAt + retention) : erase();
     const isNew = this.#replay === undefined;
-    const replay = (this.#replay ??= new Replay(session.storedSteps ?? new StoredSteps()));
+    const replay = (this.#replay ??= new Replay(session.storedSteps));
     const turn = new Turn(session, run, replay);
     this.#isInTurn = true;
     if (isNew) replay.start(() => Object(this).run(stepApi(replay, run.id), ...journal.readInput()));

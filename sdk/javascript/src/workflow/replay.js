@@ -7,6 +7,7 @@ import { hasResult } from "./journal.js";
 import { STEPS_MAX } from "./limits.js";
 import { PendingSteps } from "./pending-steps.js";
 import { onRaceEnd } from "./races.js";
+import { StoredSteps } from "./stored-steps.js";
 
 /** @typedef {import("./journal.js").StepRecord} StepRecord */
 /** @typedef {import("./journal.js").Stall} Stall */
@@ -67,9 +68,11 @@ export class Replay {
   /** @type {Set<StepRequest>} The waits that have lost a race, and that no code has awaited since. Their signals would be lost. */
   #unread = new Set();
 
-  /** @param {import("./stored-steps.js").StoredSteps} stored */
-  constructor(stored) {
-    this.stored = stored;
+  /** @param {StoredSteps} [kept] The steps of an earlier replay on this instance. */
+  constructor(kept) {
+    const stored = (this.stored = kept ?? new StoredSteps());
+    /** Whether this code has already passed the stored steps, so that their arguments are known to be valid. */
+    this.isRepeated = kept !== undefined;
     this.rows = stored.rows;
     /** The rows that the journal check requires, and that the code has not reached. */
     this.unreached = new Set(stored.rows.filter(mustBeReached));
@@ -126,7 +129,7 @@ export class Replay {
 
   /**
    * Returns the result of the next step with this name, if it has finished without overlapping another step. Such steps are
-   * most of a replay, and need neither their arguments nor a wait for idleness. The caller must start any other step.
+   * most of a replay, and need no wait for idleness. The caller must start any other step.
    *
    * @param {Kind} kind
    * @param {unknown} name
@@ -148,6 +151,8 @@ export class Replay {
    * @param {StepDefinition} definition
    */
   step(definition) {
+    const settled = this.settled(definition.kind, definition.name);
+    if (settled !== undefined) return settled;
     const request = this.#match(definition);
     if (request === undefined) return never();
     const promise = this.pending.add(request);

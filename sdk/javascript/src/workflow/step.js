@@ -38,7 +38,7 @@ export function stepApi(replay, id) {
   /** @type {(kind: import("./replay.js").Kind, method: (given: unknown[]) => unknown) => (...given: unknown[]) => unknown} */
   const named = (kind, method) => {
     const start = guarded(method);
-    return (...given) => replay.settled(kind, given[0]) ?? start(...given);
+    return (...given) => (replay.isRepeated && replay.settled(kind, given[0])) || start(...given);
   };
 
   /** @type {(target: unknown[], method: string, values: unknown[]) => unknown} */
@@ -73,7 +73,7 @@ export function stepApi(replay, id) {
       new Proxy({}, {
         get(_, method) {
           if (method === "then") return () => replay.stop("step.call has no method to call: write step.call(name, workload, key).method(arguments)");
-          return typeof method === "string" ? guarded((values) => replay.settled("call", target[0]) ?? call(target, method, values)) : undefined;
+          return typeof method === "string" ? guarded((values) => (replay.isRepeated && replay.settled("call", target[0])) || call(target, method, values)) : undefined;
         },
       }),
   };

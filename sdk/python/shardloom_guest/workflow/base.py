@@ -220,7 +220,7 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
             args, kwargs = signature.read_arguments(state.get(INPUT) or b"")
             if context.journal:
                 journal.take_steps_of(context.journal)
-            replay = self._shardloom_replay = Replay(journal)
+            replay = self._shardloom_replay = Replay(journal, is_repeated=context.journal is not None)
             step = Step(replay, self._shardloom_signals or {})
             replay.start(lambda: self.run(step, *args, **kwargs))
         can_continue = False
@@ -233,7 +233,8 @@ class Workflow(Durable, timeout="15m", limits=LIMITS):
         finally:
             if not can_continue:
                 self._shardloom_drop_replay()
-            context.journal = replay.journal if replay.journal.is_active else None
+            is_healthy = replay.journal.is_active and "stall" not in replay.journal.run
+            context.journal = replay.journal if is_healthy else None
 
     def _shardloom_compensate(self) -> str | None:
         """An older SDK lacks this method, and so cannot take the run for a finished one."""

@@ -61,8 +61,10 @@ class StepRequest:
 
 
 class Replay:
-    def __init__(self, journal: Journal) -> None:
+    def __init__(self, journal: Journal, is_repeated: bool) -> None:
         self.journal = journal
+        #: Whether this code has already passed the stored steps, so that their arguments are valid.
+        self._is_repeated = is_repeated
         self.loop = new_loop()
         #: The rows that the journal check requires, and that the code has not reached, by index.
         self.unreached = {row["index"]: row for row in journal.steps if _must_be_reached(row)}
@@ -141,9 +143,9 @@ class Replay:
             raise RuntimeError(message)
         return self.running
 
-    def has_result(self, name: str) -> bool:
-        """Returns whether the next step with this name has already finished."""
-        row = self._stored.get((name, self._counts[name]))
+    def has_passed(self, name: str) -> bool:
+        """Returns whether the next step with this name has finished, and this code has reached it before."""
+        row = self._stored.get((name, self._counts[name])) if self._is_repeated else None
         return row is not None and _has_result(row)
 
     def step(self, request: StepRequest, read: Callable[[bytes | None], Any]) -> Awaitable[Any]:

@@ -132,7 +132,7 @@ class Step:
         check_name(name, "step")
         request = StepRequest("do", name)
         # Checking the options of finished steps would be most of a replay.
-        if not self._replay.has_result(name):
+        if not self._replay.has_passed(name):
             request.body = _checked_body(name, body, encode, retries, backoff, max_backoff, timeout)
         return self._replay.step(request, lambda data: read_json(data or b"null", convert, subject))
 
