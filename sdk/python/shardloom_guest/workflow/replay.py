@@ -64,7 +64,7 @@ class Replay:
     def __init__(self, journal: Journal, is_repeated: bool) -> None:
         self.journal = journal
         #: Whether this code has already passed the stored steps, so that their arguments are valid.
-        self._is_repeated = is_repeated
+        self.is_repeated = is_repeated
         self.loop = new_loop()
         #: The rows that the journal check requires, and that the code has not reached, by index.
         self.unreached = {row["index"]: row for row in journal.steps if _must_be_reached(row)}
@@ -143,23 +143,31 @@ class Replay:
             raise RuntimeError(message)
         return self.running
 
-    def has_passed(self, name: str) -> bool:
-        """Returns whether the next step with this name has finished, and this code has reached it before."""
-        row = self._stored.get((name, self._counts[name])) if self._is_repeated else None
-        return row is not None and _has_result(row)
+    def settled(self, kind: StepKind, name: str) -> StepStatus | None:
+        """Passes the next step with this name, if it has finished without overlapping another step.
+
+        Such steps are most of a replay, and need no pass through the loop. The caller must start any other.
+        """
+        count = self._counts.get(name, 0)
+        row = self._stored.get((name, count))
+        if row is None or row["kind"] != kind or "rowCount" in row or "skipped" in row:
+            return None
+        if not _has_result(row) or self.pending or self.running or self.stall or self.is_closing:
+            return None
+        self._counts[name] = count + 1
+        self.unreached.pop(row["index"], None)
+        return row
 
     def step(self, request: StepRequest, read: Callable[[bytes | None], Any]) -> Awaitable[Any]:
         """Starts a step immediately. `read` converts its output."""
+        if row := self.settled(request.kind, request.name):
+            return self.result(row, read)
         if not self._match(request):
             return self.never()
-        delivery, row = self.loop.create_future(), request.row
-        if row and _has_result(row) and "rowCount" not in row and not self.pending:
-            # It overlapped with no other step, so it needs no pass through the loop.
-            delivery.set_result(None)
-        else:
-            self.pending.add(request, delivery)
+        delivery = self.loop.create_future()
+        self.pending.add(request, delivery)
         self._notify()
-        self.unawaited[request] = self._result(request, delivery, read)
+        self.unawaited[request] = self._delivered(request, delivery, read)
         return self.unawaited[request]
 
     def compensate(self, request: StepRequest) -> None:
@@ -176,20 +184,23 @@ class Replay:
                 self.markers.append(request)
         return self._patches[id]
 
-    async def _result(
+    async def _delivered(
         self, request: StepRequest, delivery: asyncio.Future[None], read: Callable[[bytes | None], Any]
     ) -> Any:
         del self.unawaited[request]
         await delivery
-        row = request.row
-        assert row
+        assert request.row
+        return await self.result(request.row, read)
+
+    async def result(self, row: StepStatus, read: Callable[[bytes | None], Any]) -> Any:
+        """Returns or raises the result of a finished step."""
         if row["status"] == "failed":
             raise StepError(row["name"], row.get("error", ""), row.get("code", "failed"), row.get("cause"))
         try:
             return read(self.journal.output(row))
         except TypeError as error:
             # A signal of another type is its sender's mistake, which `run` may handle.
-            if request.kind == "wait":
+            if row["kind"] == "wait":
                 raise
             self.stop(describe(error))
         return await self.never()

@@ -123,18 +123,21 @@ class Step:
         annotation = _return_annotation(body) if type is None else type
         convert, subject = converter(annotation), f'the result of the step "{name}"'
 
+        def read(data: bytes | None) -> Any:
+            return read_json(data or b"null", convert, subject)
+
+        check_name(name, "step")
+        if self._replay.is_repeated and (row := self._replay.settled("do", name)):
+            return self._replay.result(row, read)
+
         def encode(result: object) -> bytes:
             data = checked_json(result, convert, subject)
             if annotation is Any:
                 _require_plain(result, subject)
             return b"" if result is None else data
 
-        check_name(name, "step")
-        request = StepRequest("do", name)
-        # Checking the options of finished steps would be most of a replay.
-        if not self._replay.has_passed(name):
-            request.body = _checked_body(name, body, encode, retries, backoff, max_backoff, timeout)
-        return self._replay.step(request, lambda data: read_json(data or b"null", convert, subject))
+        checked = _checked_body(name, body, encode, retries, backoff, max_backoff, timeout)
+        return self._replay.step(StepRequest("do", name, checked), read)
 
     @_guarded
     def compensate(
