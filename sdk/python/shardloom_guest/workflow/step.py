@@ -62,6 +62,8 @@ class Step:
     def __init__(self, replay: Replay, signals: Mapping[str, Converter]) -> None:
         self._replay = replay
         self._signals = signals
+        #: By function, because resolving an annotation costs more than the rest of a replayed step.
+        self._result_types: dict[object, tuple[Any, Converter]] = {}
 
     @property
     def key(self) -> str:
@@ -120,8 +122,8 @@ class Step:
 
         The last retry stalls the run instead, unless `retries` is given.
         """
-        annotation = _return_annotation(body) if type is None else type
-        convert, subject = converter(annotation), f'the result of the step "{name}"'
+        annotation, convert = self._result_type(body) if type is None else (type, converter(type))
+        subject = f'the result of the step "{name}"'
 
         def read(data: bytes | None) -> Any:
             return read_json(data or b"null", convert, subject)
@@ -138,6 +140,18 @@ class Step:
 
         checked = _checked_body(name, body, encode, retries, backoff, max_backoff, timeout)
         return self._replay.step(StepRequest("do", name, checked), read)
+
+    def _result_type(self, body: Any) -> tuple[Any, Converter]:
+        """Returns the return annotation of a body, and its converter."""
+        while isinstance(body, partial):
+            body = body.func
+        if "return" not in getattr(body, "__annotations__", ()) or not inspect.isroutine(body):
+            return Any, unchanged
+        function = getattr(body, "__func__", body)
+        if function not in self._result_types:
+            annotation = type_hints(body)["return"]
+            self._result_types[function] = annotation, converter(annotation)
+        return self._result_types[function]
 
     @_guarded
     def compensate(
@@ -255,14 +269,6 @@ def _due_time(when: Duration | datetime, subject: str) -> int:
     if when.utcoffset() is None:
         raise ValueError("the end of a sleep must have a time zone")
     return round(when.timestamp() * 1000)
-
-
-def _return_annotation(body: Any) -> Any:
-    while isinstance(body, partial):
-        body = body.func
-    if "return" not in getattr(body, "__annotations__", ()) or not inspect.isroutine(body):
-        return Any
-    return type_hints(body)["return"]
 
 
 def _require_plain(result: object, subject: str) -> None:
