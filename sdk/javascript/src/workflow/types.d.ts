@@ -120,7 +120,7 @@ export interface RunSummary<Result = unknown> {
   stall?: Stall;
   /** True while a failed or cancelled run has compensations left. */
   compensating?: boolean;
-  /** The version of the workload that the run last ran on. */
+  /** The version of the workload that the run last ran on, not counting compensations. */
   version?: number;
 }
 
