@@ -128,7 +128,7 @@ export class Replay {
   }
 
   /**
-   * Returns the result of the next step with this name, if it has finished without overlapping another step. Such steps are
+   * Returns the result of the next step with this name, if it has completed without overlapping another step. Such steps are
    * most of a replay, and need no wait for idleness. The caller must start any other step.
    *
    * @param {Kind} kind
@@ -139,10 +139,10 @@ export class Replay {
     if (this.stall !== undefined || this.attempt?.isOpen || context.current.isInStep) return undefined;
     const count = this.#counts.get(name) ?? 0;
     const row = this.stored.find(name, count);
-    if (row?.kind !== kind || row.rowCount !== undefined || row.skipped || !hasResult(row)) return undefined;
+    if (row?.kind !== kind || row.rowCount !== undefined || row.skipped || row.status !== "completed") return undefined;
     this.#counts.set(name, count + 1);
     this.unreached.delete(row);
-    return row.status === "completed" ? Promise.resolve(this.stored.output(row)) : Promise.reject(new StepError(row));
+    return Promise.resolve(this.stored.output(row));
   }
 
   /**

@@ -26,7 +26,7 @@ class StepError(Exception):
         #: `invalid`, `not-found`, `conflict` or `failed` for a `Failure`, or `retries` if none were left.
         self.code = code
         #: The `name`, the `message` and any `code` of that error.
-        self.cause = cause
+        self.cause = cause and cause.copy()
 
 
 def failure_of(step: str) -> str:

@@ -144,7 +144,7 @@ class Replay:
         return self.running
 
     def settled(self, kind: StepKind, name: str) -> StepStatus | None:
-        """Passes the next step with this name, if it has finished without overlapping another step.
+        """Passes the next step with this name, if it has completed without overlapping another step.
 
         Such steps are most of a replay, and need no pass through the loop. The caller must start any other.
         """
@@ -152,7 +152,7 @@ class Replay:
         row = self._stored.get((name, count))
         if row is None or row["kind"] != kind or "rowCount" in row or "skipped" in row:
             return None
-        if not _has_result(row) or self.pending or self.running or self.stall or self.is_closing:
+        if row["status"] != "completed" or self.pending or self.running or self.stall or self.is_closing:
             return None
         self._counts[name] = count + 1
         self.unreached.pop(row["index"], None)
