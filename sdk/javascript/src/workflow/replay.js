@@ -61,6 +61,7 @@ export class Replay {
   /** Runs when the code starts a step, ends or stalls. */
   onChange = () => {};
   #stepCount;
+  #isRepeated;
   /** @type {Map<string, number>} The number of steps of each name that the code has reached. */
   #counts = new Map();
   /** @type {Map<string, boolean>} */
@@ -71,8 +72,7 @@ export class Replay {
   /** @param {StoredSteps} [kept] The steps of an earlier replay on this instance. */
   constructor(kept) {
     const stored = (this.stored = kept ?? new StoredSteps());
-    /** Whether this code has already passed the stored steps, so that their arguments are known to be valid. */
-    this.isRepeated = kept !== undefined;
+    this.#isRepeated = kept !== undefined;
     this.rows = stored.rows;
     /** The rows that the journal check requires, and that the code has not reached. */
     this.unreached = new Set(stored.rows.filter(mustBeReached));
@@ -134,7 +134,7 @@ export class Replay {
    * @param {Kind} kind
    * @param {unknown} name
    */
-  settled(kind, name) {
+  #settled(kind, name) {
     if (typeof name !== "string" || this.pending.size > 0 || (kind === "wait" && this.#unread.size > 0)) return undefined;
     if (this.stall !== undefined || this.attempt?.isOpen || context.current.isInStep) return undefined;
     const count = this.#counts.get(name) ?? 0;
@@ -146,12 +146,22 @@ export class Replay {
   }
 
   /**
+   * Returns a settled step's result if an earlier replay on this instance has checked its arguments.
+   *
+   * @param {Kind} kind
+   * @param {unknown} name
+   */
+  passed(kind, name) {
+    return this.#isRepeated ? this.#settled(kind, name) : undefined;
+  }
+
+  /**
    * Starts a step. The promise settles when its result is delivered.
    *
    * @param {StepDefinition} definition
    */
   step(definition) {
-    const settled = this.settled(definition.kind, definition.name);
+    const settled = this.#settled(definition.kind, definition.name);
     if (settled !== undefined) return settled;
     const request = this.#match(definition);
     if (request === undefined) return never();

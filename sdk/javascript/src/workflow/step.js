@@ -35,12 +35,6 @@ export function stepApi(replay, id) {
     }
   };
 
-  /** @type {(kind: import("./replay.js").Kind, method: (given: unknown[]) => unknown) => (...given: unknown[]) => unknown} */
-  const named = (kind, method) => {
-    const start = guarded(method);
-    return (...given) => (replay.isRepeated && replay.settled(kind, given[0])) || start(...given);
-  };
-
   /** @type {(target: unknown[], method: string, values: unknown[]) => unknown} */
   function call([first, workload, key, options], method, values) {
     const name = checkedName(first, "step");
@@ -58,14 +52,14 @@ export function stepApi(replay, id) {
     get attempt() {
       return replay.expectBody("step.attempt").attempts;
     },
-    do: named("do", (given) => replay.step(withBody("do", given))),
+    do: guarded((given) => replay.passed("do", given[0]) ?? replay.step(withBody("do", given))),
     compensate: guarded((given) => replay.compensate(withBody("compensation", given))),
     patched: guarded(([name]) => replay.patched(checkedName(name, "step"))),
-    sleep: named("sleep", ([first, duration]) => {
+    sleep: guarded(([first, duration]) => {
       const name = checkedName(first, "step");
       return replay.step({ kind: "sleep", name, wakeAt: wakeTime(duration, `the second argument of ${labelOf({ kind: "sleep", name })}`) });
     }),
-    waitFor: named("wait", ([first, options]) => {
+    waitFor: guarded(([first, options]) => {
       const name = checkedName(first, "signal");
       return replay.step({ kind: "wait", name, wakeAt: timeoutTime(options, labelOf({ kind: "wait", name })) });
     }),
@@ -73,7 +67,7 @@ export function stepApi(replay, id) {
       new Proxy({}, {
         get(_, method) {
           if (method === "then") return () => replay.stop("step.call has no method to call: write step.call(name, workload, key).method(arguments)");
-          return typeof method === "string" ? guarded((values) => (replay.isRepeated && replay.settled("call", target[0])) || call(target, method, values)) : undefined;
+          return typeof method === "string" ? guarded((values) => replay.passed("call", target[0]) ?? call(target, method, values)) : undefined;
         },
       }),
   };
