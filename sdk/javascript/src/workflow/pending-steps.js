@@ -6,7 +6,7 @@
 import { hasResult, isWait } from "./journal.js";
 
 /** @typedef {import("./replay.js").StepRequest} StepRequest */
-/** @typedef {"new" | "finished" | "ready" | "sleep" | "wait" | "call"} QueueName */
+/** @typedef {"new" | "finished" | "ready" | "retry" | "sleep" | "wait" | "call"} QueueName */
 
 /**
  * @typedef {object} Entry
@@ -27,11 +27,15 @@ import { hasResult, isWait } from "./journal.js";
 function queueNameOf({ kind, body, row, wakeAt }) {
   if (row === undefined) return "new";
   if (hasResult(row)) return "finished";
-  if (body !== undefined) return row.status === "running" ? "ready" : undefined;
+  if (body !== undefined && row.status === "running") return "ready";
+  if (body !== undefined) return row.wakeAt === undefined ? undefined : "retry";
   // A resume removes the timeout of a call, and the next turn sets it again.
   const lacksTimeout = kind === "call" && row.wakeAt === undefined && wakeAt !== undefined;
   return (row.status === "sleeping" || row.status === "waiting") && !lacksTimeout ? /** @type {QueueName} */ (kind) : undefined;
 }
+
+/** @type {(one: Entry | undefined, other: Entry) => boolean} */
+const precedes = (one, other) => one !== undefined && (one.rank < other.rank || (one.rank === other.rank && one.position < other.position));
 
 /**
  * Returns the index that an entry has in a queue, or would have.
@@ -39,12 +43,15 @@ function queueNameOf({ kind, body, row, wakeAt }) {
  * @param {Entry[]} queue
  * @param {Entry} entry
  */
-function indexIn(queue, { rank, position }) {
-  let [low, high] = [0, queue.length];
+function indexIn(queue, entry) {
+  let low = 0;
+  let high = queue.length;
+  // A replay mostly adds at the end, and takes from the start.
+  if (high === 0 || queue[0] === entry) return 0;
+  if (precedes(queue[high - 1], entry)) return high;
   while (low < high) {
     const middle = (low + high) >> 1;
-    const other = /** @type {Entry} */ (queue[middle]);
-    if (other.rank < rank || (other.rank === rank && other.position < position)) low = middle + 1;
+    if (precedes(queue[middle], entry)) low = middle + 1;
     else high = middle;
   }
   return low;
@@ -60,7 +67,7 @@ export class PendingSteps {
   /** @type {Map<StepRequest, Entry>} In the order in which they started. */
   #entries = new Map();
   /** @type {Record<QueueName, Entry[]>} */
-  #queues = { new: [], finished: [], ready: [], sleep: [], wait: [], call: [] };
+  #queues = { new: [], finished: [], ready: [], retry: [], sleep: [], wait: [], call: [] };
   /** @type {Set<Entry>} The entries that are in no queue, and those whose rows may have changed. */
   #visited = new Set();
   /** @type {Set<StepRequest>} */
@@ -137,10 +144,16 @@ export class PendingSteps {
    * @param {number} newCount The most steps to return that have no row yet.
    */
   active(newCount = 1) {
-    for (const entry of this.#visited) this.#enqueue(entry);
+    this.#enqueueVisited();
     for (const entry of this.#queues.new.slice(0, newCount)) this.#visited.add(entry);
     for (const [head] of Object.values(this.#queues)) if (head !== undefined) this.#visited.add(head);
     return [...this.#visited].sort((one, other) => one.position - other.position).map(({ step }) => step);
+  }
+
+  /** Returns the step that finished first. */
+  firstFinished() {
+    this.#enqueueVisited();
+    return this.#queues.finished[0]?.step;
   }
 
   /** @param {string} signal */
@@ -150,15 +163,20 @@ export class PendingSteps {
 
   /** @param {number} index The index of the call's row. */
   call(index) {
-    this.active();
+    this.#enqueueVisited();
     return this.#visit(this.#calls.get(index));
   }
 
-  overdueWaits() {
-    this.active();
-    const { wait } = this.#queues;
-    const count = wait.findIndex(({ rank }) => rank > Date.now());
-    return wait.slice(0, count < 0 ? wait.length : count).flatMap((entry) => this.#visit(entry) ?? []);
+  /**
+   * Returns the steps whose retry or timeout is due.
+   *
+   * @param {"retry" | "wait"} name
+   */
+  due(name) {
+    this.#enqueueVisited();
+    const [queue, now] = [this.#queues[name], Date.now()];
+    const count = queue.findIndex(({ rank }) => rank > now);
+    return queue.slice(0, count < 0 ? queue.length : count).flatMap((entry) => this.#visit(entry) ?? []);
   }
 
   /** @param {Entry | undefined} entry */
@@ -168,16 +186,22 @@ export class PendingSteps {
     return entry.step;
   }
 
+  #enqueueVisited() {
+    if (this.#visited.size > 0) for (const entry of this.#visited) this.#enqueue(entry);
+  }
+
   /** @param {Entry} entry */
   #enqueue(entry) {
-    const [name, { row }] = [queueNameOf(entry.step), entry.step];
+    const name = queueNameOf(entry.step);
+    const { row } = entry.step;
     if (name === undefined) return dequeue(entry);
     this.#visited.delete(entry);
     const queue = this.#queues[name];
     const rank = name === "finished" ? (row?.order ?? -1) : (row?.wakeAt ?? Infinity);
     if (entry.queue === queue && entry.rank === rank) return;
     dequeue(entry);
-    Object.assign(entry, { queue, rank });
+    entry.queue = queue;
+    entry.rank = rank;
     queue.splice(indexIn(queue, entry), 0, entry);
     if (name === "call" && row !== undefined) this.#calls.set(row.index, entry);
   }

@@ -93,10 +93,7 @@ export class Replay {
     for (;;) {
       await whenIdle();
       if (this.stall !== undefined || this.end !== undefined) return;
-      let next;
-      for (const request of this.pending.active()) {
-        if (hasResult(request.row) && (next === undefined || (request.row?.order ?? -1) < (next.row?.order ?? -1))) next = request;
-      }
+      const next = this.pending.firstFinished();
       if (next !== undefined) this.#deliver(next);
       else if (this.pending.size === 0) await new Promise((resolve) => (this.onChange = () => resolve(undefined)));
       else return;
@@ -242,7 +239,8 @@ export class Replay {
 
   /** @param {StepRequest} request */
   #deliver(request) {
-    const [promise, row] = [this.pending.take(request), /** @type {StepRecord} */ (request.row)];
+    const promise = this.pending.take(request);
+    const row = /** @type {StepRecord} */ (request.row);
     if (row.timedOut) this.#unread.delete(request);
     if (row.status === "completed") promise.resolve(this.stored.output(row));
     else promise.reject(new StepError(row));

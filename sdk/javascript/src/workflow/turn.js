@@ -279,7 +279,8 @@ export class Turn {
     const bodies = pending.filter(({ body }) => body !== undefined);
     const running = bodies.find(({ row }) => row.status === "running");
     if (running !== undefined) return this.#hasWritten ? { pending, until: 0 } : this.#runBody(running);
-    for (const { row } of bodies) if ((row.wakeAt ?? 0) <= Date.now()) this.#startAttempt(row);
+    const retries = this.#run.compensating ? [] : this.#replay.pending.due("retry");
+    for (const step of new Set([...bodies, ...retries])) if ((step.row?.wakeAt ?? 0) <= Date.now()) this.#startAttempt(this.#rowOf(step));
     if (bodies.length === 0 && pendingTimeouts(this.#call).some((timeout) => !timeout.isInStep)) {
       return stall("mistake", `a setTimeout in run cannot fire during ${pending.map(labelOf)[0]}, because the run leaves memory: use step.sleep, or the timeout option of a step`);
     }
@@ -311,7 +312,7 @@ export class Turn {
 
   /** Delays the timeouts that have passed during a body, because a timely signal may be queued behind this turn. */
   #extendWaits() {
-    for (const { row } of this.#replay.pending.overdueWaits()) {
+    for (const { row } of this.#replay.pending.due("wait")) {
       if (row === undefined || row.extended) continue;
       this.#write(Object.assign(row, { wakeAt: Date.now() + SIGNAL_GRACE_MS, extended: true }));
     }
