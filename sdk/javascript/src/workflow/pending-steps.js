@@ -46,9 +46,6 @@ const precedes = (one, other) => one !== undefined && (one.rank < other.rank || 
 function indexIn(queue, entry) {
   let low = 0;
   let high = queue.length;
-  // A replay mostly adds at the end, and takes from the start.
-  if (high === 0 || queue[0] === entry) return 0;
-  if (precedes(queue[high - 1], entry)) return high;
   while (low < high) {
     const middle = (low + high) >> 1;
     if (precedes(queue[middle], entry)) low = middle + 1;
@@ -59,7 +56,8 @@ function indexIn(queue, entry) {
 
 /** @param {Entry} entry */
 function dequeue(entry) {
-  entry.queue?.splice(indexIn(entry.queue, entry), 1);
+  if (entry.queue?.[0] === entry) entry.queue.shift();
+  else entry.queue?.splice(indexIn(entry.queue, entry), 1);
   entry.queue = undefined;
 }
 
@@ -202,7 +200,8 @@ export class PendingSteps {
     dequeue(entry);
     entry.queue = queue;
     entry.rank = rank;
-    queue.splice(indexIn(queue, entry), 0, entry);
+    if (precedes(queue.at(-1), entry)) queue.push(entry);
+    else queue.splice(indexIn(queue, entry), 0, entry);
     if (name === "call" && row !== undefined) this.#calls.set(row.index, entry);
   }
 }

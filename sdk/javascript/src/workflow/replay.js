@@ -125,31 +125,43 @@ export class Replay {
   }
 
   /**
-   * Returns the result of the next step with this name, if it has completed without overlapping another step. Such steps are
-   * most of a replay, and need no wait for idleness. The caller must start any other step.
+   * Returns the row of the next step with this name, if it has completed.
    *
    * @param {Kind} kind
    * @param {unknown} name
    */
-  #settled(kind, name) {
-    if (typeof name !== "string" || this.pending.size > 0 || (kind === "wait" && this.#unread.size > 0)) return undefined;
-    if (this.stall !== undefined || this.attempt?.isOpen || context.current.isInStep) return undefined;
-    const count = this.#counts.get(name) ?? 0;
-    const row = this.stored.find(name, count);
-    if (row?.kind !== kind || row.rowCount !== undefined || row.skipped || row.status !== "completed") return undefined;
-    this.#counts.set(name, count + 1);
-    this.unreached.delete(row);
-    return Promise.resolve(this.stored.output(row));
+  #completed(kind, name) {
+    if (typeof name !== "string" || this.stall !== undefined || this.attempt?.isOpen || context.current.isInStep) return undefined;
+    const row = this.stored.find(name, this.#counts.get(name) ?? 0);
+    return row?.kind === kind && row.status === "completed" && !row.skipped ? row : undefined;
+  }
+
+  /** @param {StepRecord} row */
+  #overlaps(row) {
+    return row.rowCount !== undefined || this.pending.size > 0 || (row.kind === "wait" && this.#unread.size > 0);
   }
 
   /**
-   * Returns a settled step's result if an earlier replay on this instance has checked its arguments.
+   * Returns a completed step's result. Most steps overlap no other, and need no wait for idleness.
    *
-   * @param {Kind} kind
+   * @param {StepRecord} row
+   */
+  #pass(row) {
+    const { kind, name, count } = row;
+    this.#counts.set(name, count + 1);
+    this.unreached.delete(row);
+    return this.#overlaps(row) ? this.pending.add({ kind, name, count, row, frame: context.current }) : Promise.resolve(this.stored.output(row));
+  }
+
+  /**
+   * Returns a completed step's result if an earlier replay on this instance has checked it. The caller must start any other step.
+   *
+   * @param {"do" | "call"} kind
    * @param {unknown} name
    */
   passed(kind, name) {
-    return this.#isRepeated ? this.#settled(kind, name) : undefined;
+    const row = this.#isRepeated ? this.#completed(kind, name) : undefined;
+    return row && this.#pass(row);
   }
 
   /**
@@ -158,8 +170,8 @@ export class Replay {
    * @param {StepDefinition} definition
    */
   step(definition) {
-    const settled = this.#settled(definition.kind, definition.name);
-    if (settled !== undefined) return settled;
+    const row = this.#completed(definition.kind, definition.name);
+    if (row !== undefined && !this.#overlaps(row)) return this.#pass(row);
     const request = this.#match(definition);
     if (request === undefined) return never();
     const promise = this.pending.add(request);
