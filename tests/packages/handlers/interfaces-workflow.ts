@@ -2,7 +2,7 @@
 
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Shape = "sequence" | "parallel" | "pipelines" | "signals" | "calls" | "sleeps" | "approvals" | "flaky" | "flaky parallel" | "ten failures";
+type Shape = "sequence" | "parallel" | "pipelines" | "signals" | "calls" | "sleeps" | "approvals" | "flaky" | "flaky parallel" | "ten failures" | "ten parallel failures";
 
 function failIf(fails: boolean) {
   if (fails) throw new Error("try again");
@@ -19,6 +19,7 @@ export default class Shapes extends Workflow {
     if (shape === "flaky") for (const index of indexes) await attempt(index, 10);
     if (shape === "flaky parallel") await Promise.all(indexes.map((index) => attempt(index, 10)));
     if (shape === "ten failures") for (const index of indexes) await attempt(index, count / 10);
+    if (shape === "ten parallel failures") await Promise.all(indexes.map((index) => attempt(index, count / 10)));
     if (shape === "signals") for (let taken = 0; taken < count; taken++) await step.waitFor("next");
     if (shape === "calls") await Promise.all(indexes.map((index) => step.call(`call ${index}`, "interfaces", `${this.key}-${index}`).put(index)));
     if (shape === "sleeps") await Promise.all(indexes.map((index) => step.sleep(`sleep ${index}`, 2 * index)));

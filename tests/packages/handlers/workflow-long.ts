@@ -3,7 +3,7 @@
 import { call, internal, query } from "@shardloom/guest";
 import { type Step, Workflow } from "@shardloom/guest/workflow";
 
-type Action = "do" | "all" | "wait" | "flaky" | "calls";
+type Action = "do" | "all" | "wait" | "flaky" | "retries" | "calls";
 
 /** The executions of `run` on this instance, by key. */
 const replays = new Map<string, number>();
@@ -23,6 +23,7 @@ export default class Long extends Workflow {
       const add = () => step.do("add", { backoff: 1 }, () => this.add(next(), action === "flaky" && step.attempt === 1));
       if (action === "wait") results.push(await step.waitFor("next"));
       else if (action === "all") results.push(await Promise.all([add(), add().then(add), add()]));
+      else if (action === "retries") results.push(await this.retries(step, position));
       else if (action === "calls") results.push(await Promise.all(Array.from({ length: 200 }, (_, index) => step.call("echo", "long", `${this.key}-${index}`).echo(index))));
       else results.push(await add());
     }
@@ -43,6 +44,14 @@ export default class Long extends Workflow {
 
   @query sum() {
     return this.state.get<number>("sum") ?? 0;
+  }
+
+  /** Runs parallel steps that fail up to twice. The last step's name makes a replay stall if their results come in another order. */
+  private async retries(step: Step, position: number) {
+    const order: number[] = [];
+    const body = (index: number) => this.add(position, step.attempt <= (index + position) % 3);
+    await Promise.all([0, 1, 2, 3, 4].map((index) => step.do("retry", { backoff: 10 - 2 * index }, () => body(index)).then(() => order.push(index))));
+    return step.do(`after ${order}`, () => position);
   }
 
   private add(amount: number, fails: boolean) {

@@ -8,7 +8,7 @@ import { randomOf } from "../../../sdk/javascript/test/random.js";
 import { until } from "../../page/nodes.js";
 import { TestNode } from "../node.js";
 
-const ACTIONS = ["do", "do", "do", "all", "wait", "wait", "flaky"];
+const ACTIONS = ["do", "do", "do", "all", "wait", "wait", "flaky", "retries"];
 
 function actionsOf(seed) {
   const random = randomOf(seed);
@@ -62,7 +62,7 @@ describe("a long run", { timeout: 600_000 }, () => {
       }
       const { result } = await reached(run, "completed");
       assert.deepEqual(result.results, actions.map((action, position) => (action === "all" ? Array(3).fill(position) : position)));
-      const additions = { do: 1, flaky: 1, all: 4, wait: 0 };
+      const additions = { do: 1, flaky: 1, all: 4, retries: 5, wait: 0 };
       assert.equal(await run.sum(), actions.reduce((sum, action, position) => sum + additions[action] * position, 0));
     };
     await Promise.all([1, 2, 3, 4, 5, 6].map(check));

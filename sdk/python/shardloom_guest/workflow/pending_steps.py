@@ -11,7 +11,7 @@ import math
 from bisect import bisect_left, insort
 from dataclasses import dataclass
 from itertools import count, islice, takewhile
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Literal
 
 if TYPE_CHECKING:
     from .replay import StepRequest
@@ -43,7 +43,7 @@ class PendingSteps:
         #: In the order in which they started.
         self._entries: dict[StepRequest, _Entry] = {}
         self._queues: dict[str, list[_Entry]] = {
-            name: [] for name in ("new", "finished", "ready", "sleep", "wait", "call")
+            name: [] for name in ("new", "finished", "ready", "retry", "sleep", "wait", "call")
         }
         #: The entries that are in no queue, and those whose rows may have changed.
         self._visited: set[_Entry] = set()
@@ -87,27 +87,39 @@ class PendingSteps:
 
         A caller may change only rows that it has just got from this object.
         """
-        for entry in list(self._visited):
-            self._enqueue(entry)
+        self._enqueue_visited()
         for queue in self._queues.values():
-            while queue and queue[0].future.cancelled():
-                self._remove(queue[0])
-            self._visited.update(queue[:1])
+            self._visited.update(self._head(queue))
         live = (entry for entry in self._queues["new"] if not entry.future.cancelled())
         self._visited.update(islice(live, new_count))
         return [entry.step for entry in sorted(self._visited, key=lambda entry: entry.position)]
+
+    def first_finished(self) -> StepRequest | None:
+        self._enqueue_visited()
+        head = self._head(self._queues["finished"])
+        return head[0].step if head else None
 
     def wait_for(self, signal: str) -> StepRequest | None:
         return self._visit(self._waits.get(signal))
 
     def call(self, index: int) -> StepRequest | None:
-        self.active()
+        self._enqueue_visited()
         return self._visit(self._calls.get(index))
 
-    def overdue_waits(self, now_ms: int) -> list[StepRequest]:
-        self.active()
-        overdue = takewhile(lambda entry: entry.rank <= now_ms, self._queues["wait"])
+    def due(self, name: Literal["retry", "wait"], now_ms: int) -> list[StepRequest]:
+        """Returns the steps whose retry or timeout is due."""
+        self._enqueue_visited()
+        overdue = takewhile(lambda entry: entry.rank <= now_ms, self._queues[name])
         return [step for step in map(self._visit, overdue) if step]
+
+    def _head(self, queue: list[_Entry]) -> list[_Entry]:
+        while queue and queue[0].future.cancelled():
+            self._remove(queue[0])
+        return queue[:1]
+
+    def _enqueue_visited(self) -> None:
+        for entry in list(self._visited):
+            self._enqueue(entry)
 
     def _visit(self, entry: _Entry | None) -> StepRequest | None:
         if entry is None or entry.future.done():
@@ -150,7 +162,7 @@ def _queue_name(step: StepRequest) -> str | None:
     if status in ("completed", "failed"):
         return "finished"
     if step.body is not None:
-        return "ready" if status == "running" else None
+        return "ready" if status == "running" else "retry" if "wakeAt" in step.row else None
     # A resume removes the timeout of a call, and the next turn sets it again.
     lacks_timeout = step.kind == "call" and "wakeAt" not in step.row and step.wake_at is not None
     return step.kind if status in ("sleeping", "waiting") and not lacks_timeout else None

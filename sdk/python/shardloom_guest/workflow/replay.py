@@ -117,11 +117,9 @@ class Replay:
             run_until_idle(self.loop)
             if self.stall or self.end:
                 return
-            rows = {step: step.row for step in self.pending.active() if step.row}
-            orders = {step: row.get("order", -1) for step, row in rows.items() if _has_result(row)}
-            if orders:
-                self.pending.deliver(min(orders, key=orders.__getitem__))
-            elif self.pending:
+            if finished := self.pending.first_finished():
+                self.pending.deliver(finished)
+            elif self.pending.active():
                 return
             else:
                 self.loop.run_until_complete(self.changed())

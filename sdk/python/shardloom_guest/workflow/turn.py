@@ -304,8 +304,8 @@ class Turn:
                 self._extend_waits()
                 self._journal.has_written = True
                 return None
-        for row, _ in bodies:
-            if row.get("wakeAt", 0) <= now_ms():
+        for row in [*(row for row, _ in bodies), *_rows(self._due_retries())]:
+            if row["status"] != "running" and row.get("wakeAt", 0) <= now_ms():
                 self._start_attempt(row)
         if not bodies and pending_timeouts(self._replay.loop):
             raise _Stall(
@@ -316,9 +316,12 @@ class Turn:
         times = (0 if row["status"] == "running" else row.get("wakeAt", math.inf) for row in _rows(pending))
         return _Suspension(pending, min(times))
 
+    def _due_retries(self) -> list[StepRequest]:
+        return [] if self._is_compensating else self._replay.pending.due("retry", now_ms())
+
     def _extend_waits(self) -> None:
         """Delays the timeouts that have passed during a body, because a timely signal may be queued."""
-        for row in _rows(self._replay.pending.overdue_waits(now_ms())):
+        for row in _rows(self._replay.pending.due("wait", now_ms())):
             if not row.get("extended"):
                 row["wakeAt"], row["extended"] = now_ms() + SIGNAL_GRACE_MS, True
                 self._journal.write_step(row)

@@ -65,6 +65,7 @@ export const cases = [
   withWrites("Workflow: steps of which a tenth fail once (100)", 100, workflow("flaky")),
   withWrites("Workflow: steps in Promise.all of which a tenth fail once (100)", 100, workflow("flaky parallel")),
   withWrites("Workflow: steps of which ten fail once (100)", 100, workflow("ten failures")),
+  withWrites("Workflow: steps in Promise.all of which ten fail once (100)", 100, workflow("ten parallel failures")),
   withWrites("Workflow: signals (100)", 100, workflow("signals")),
   withWrites("Workflow: calls in Promise.all (100)", 100, workflow("calls")),
   withWrites("Workflow: sleeps in Promise.all (100)", 100, workflow("sleeps")),
