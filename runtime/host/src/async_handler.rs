@@ -3,7 +3,8 @@
 pub(crate) mod checkpoint;
 pub(crate) mod memory_exports;
 
-use std::task::Poll;
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
 
 use futures::future::poll_fn;
 use wasmtime::Store;
@@ -83,6 +84,20 @@ impl AsyncHandlerExports {
             });
             Ok((result, is_idle.await))
         });
-        run.await?
+        start_at_once(pin!(run)).await?
     }
+}
+
+/// Skips the yield with which wasmtime starts a concurrent call. A caller would take it for a wait, and move
+/// the call to a task of its own. The yield is meant for a store's earlier calls, but ours run one at a time.
+pub(crate) fn start_at_once<F: Future>(mut run: Pin<&mut F>) -> impl Future<Output = F::Output> {
+    let mut has_started = false;
+    poll_fn(move |context| {
+        if !std::mem::replace(&mut has_started, true)
+            && let Poll::Ready(output) = run.as_mut().poll(&mut Context::from_waker(Waker::noop()))
+        {
+            return Poll::Ready(output);
+        }
+        run.as_mut().poll(context)
+    })
 }

@@ -12,6 +12,8 @@ mod buffered;
 mod reader;
 mod streamed;
 
+use std::pin::pin;
+
 use bytes::Bytes;
 use futures::future::{Either, poll_fn, ready, select};
 use http::HeaderValue;
@@ -25,6 +27,7 @@ use wasmtime_wasi_http::{WasiHttpView, p2, p3};
 
 use self::buffered::BufferedHandle;
 use self::reader::ResponseReader;
+use crate::async_handler::start_at_once;
 use crate::call::{CallError, GuestOutcome, Reply, ReplyLimits, Request};
 use crate::fields;
 use crate::guest::Guest;
@@ -240,7 +243,7 @@ async fn call_p3(
             // The component's tasks may still be running, and would write into the next call's transaction.
             Err(code) => Ok(GuestOutcome { result: no_response(error_code_message(&code)), usable: false }),
         });
-    run.await?
+    start_at_once(pin!(run)).await?
 }
 
 impl P3Exports {

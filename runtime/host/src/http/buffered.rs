@@ -1,5 +1,7 @@
 //! The `http-handler` export, which passes a request and its response as records.
 
+use std::pin::pin;
+
 use http::{HeaderName, HeaderValue, StatusCode, header};
 use wasmtime::Store;
 use wasmtime::component::types::ComponentItem;
@@ -7,6 +9,7 @@ use wasmtime::component::{ComponentExportIndex, InstancePre, TypedFunc};
 
 use super::reader::ResponseReader;
 use super::{check_final_status, finish_p3, no_response, read_p3};
+use crate::async_handler::start_at_once;
 use crate::bindings::http_handler as wit;
 use crate::call::{CallError, GuestOutcome, HttpTarget, Reply, Request};
 use crate::fields;
@@ -61,7 +64,7 @@ pub(super) async fn call(
         };
         Ok(finish_p3(accessor, result, reader).await)
     });
-    run.await?
+    start_at_once(pin!(run)).await?
 }
 
 fn to_record(request: Request, shows_upgrade: bool) -> Result<wit::Request, CallError> {

@@ -1,5 +1,8 @@
 //! `gateway-direct`: the export `http-handler` and the import `objects` in a component that is no gateway.
 
+use std::time::Duration;
+
+use futures::FutureExt;
 use shardloom_host::HandlerInstance;
 
 use crate::fixture::{Fixture, relaxed_limits};
@@ -18,4 +21,19 @@ async fn serves_buffered_requests_but_cannot_call_objects() {
     assert!(status == 200 && text.contains("/notes?page=2 with 3 bytes"), "{status} {text}");
     let (status, text) = send(&state, &mut instance, http_request("POST", "/v1/call/a/b", "")).await;
     assert!(status == 403 && text.contains("only a gateway can call objects"), "{status} {text}");
+}
+
+/// The node runs such a call in the task of its connection, and reuses the instance while it is in the cache.
+#[tokio::test]
+async fn call_that_does_not_wait_ends_in_one_poll() {
+    let fixture = Fixture::with_options(|options| options.tick = Duration::from_secs(3600));
+    let (limits, state) = (relaxed_limits(), TestState::default());
+    let handler = fixture.handler("gateway-direct").await;
+    let mut instance =
+        HandlerInstance::instantiate(&handler, &limits, fixture.context(&limits)).await.unwrap();
+
+    for _ in 0..3 {
+        let reply = send(&state, &mut instance, http_request("POST", "/notes", "abc")).now_or_never();
+        assert_eq!(reply.map(|(status, _)| status), Some(200));
+    }
 }
