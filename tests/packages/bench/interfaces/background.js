@@ -72,4 +72,5 @@ export const cases = [
   withWrites("Workflow: waits in Promise.all (100)", 100, workflow("approvals")),
   pythonWorkflow("Python workflow: steps in sequence (100)", "sequence"),
   pythonWorkflow("Python workflow: steps of which a tenth fail once (100)", "flaky"),
+  pythonWorkflow("Python workflow: steps in gather of which a tenth fail once (100)", "flaky parallel"),
 ];
