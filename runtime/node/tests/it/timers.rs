@@ -18,7 +18,7 @@ use tokio::task::JoinSet;
 use crate::client::{Client, key_owned_by};
 use crate::guests::guest;
 use crate::test_cluster::{SHARDS, TestCluster};
-use crate::wait::until;
+use crate::wait::{until, until_async};
 
 async fn deploy(client: &Client, scope: &str) {
     let manifest = json!({ "component": client.upload(&guest("timed")).await, "state_scope": scope });
@@ -32,7 +32,18 @@ async fn call(client: &Client, key: &str, method: &str, body: &str) -> String {
     reply.text().to_owned()
 }
 
-/// Waits until the key's total equals `expected`.
+async fn total(client: &Client, key: &str) -> u64 {
+    call(client, key, "get", "").await.parse().unwrap()
+}
+
+/// Counts the timer runs that a node has started.
+fn count_runs(cluster: &TestCluster, node: usize) -> u64 {
+    let metrics = cluster.server(node).metrics.to_text();
+    let count = metrics.lines().find_map(|line| line.split_once("timer_lateness_seconds_count "));
+    count.map_or(0, |(_, count)| count.parse().unwrap())
+}
+
+/// Waits until the key's total equals `expected`. A total that keeps growing can pass it unseen.
 async fn wait_for_total(client: &Client, key: &str, expected: &str) {
     let mut last = String::new();
     for _ in 0..600 {
@@ -69,6 +80,13 @@ async fn list_timers(client: &Client, query: &str) -> Vec<Value> {
     let reply = client.admin("GET", &format!("/v1/workloads/w/timers?{query}"), b"").await;
     assert_eq!(reply.status, 200, "{}", reply.text());
     reply.json()["timers"].as_array().unwrap().clone()
+}
+
+/// Waits until the key's first timer has failed at least `tries` times, and returns the key's timers.
+async fn wait_for_tries(client: &Client, key: &str, tries: u64) -> Vec<Value> {
+    let list = async || list_timers(client, &format!("key={key}")).await;
+    until_async("the timer has failed", async || list().await[0]["tries"].as_u64() >= Some(tries)).await;
+    list().await
 }
 
 async fn change_timer(client: &Client, key: &str, name: &str, action: &str) -> u16 {
@@ -109,11 +127,12 @@ async fn rescheduled_and_repeating_timers_keep_firing() {
     call(&client, "chain", "set", "again +1 again 5 20").await;
     call(&client, "often", "set", "tick *100 add 1").await;
     wait_for_total(&client, "chain", "20").await;
-    wait_for_total(&client, "often", "3").await;
+    until_async("it has repeated", async || total(&client, "often").await >= 3).await;
     assert_eq!(call(&client, "often", "cancel", "tick").await, "true");
-    let before = call(&client, "often", "get", "").await;
-    wait_for_total(&client, "chain", "20").await;
-    assert_eq!(call(&client, "often", "get", "").await, before);
+    let before = total(&client, "often").await;
+    call(&client, "witness", "set", "later +300 add 1").await;
+    wait_for_total(&client, "witness", "1").await;
+    assert_eq!((total(&client, "chain").await, total(&client, "often").await), (20, before));
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -140,10 +159,7 @@ async fn rejected_timer_becomes_dead_letter() {
     assert!(has_warning(&status), "{status}");
 
     assert_eq!(change_timer(&client, &key, "bad", "run").await, 200);
-    until("it was refused again", || {
-        cluster.server(0).metrics.to_text().contains("timer_lateness_seconds_count 2")
-    })
-    .await;
+    until("it was refused again", || count_runs(&cluster, 0) == 2).await;
     assert_eq!(change_timer(&client, &key, "far", "run").await, 200);
     wait_for_total(&client, &key, "1").await;
     assert_eq!(change_timer(&client, &key, "bad", "drop").await, 200);
@@ -160,19 +176,8 @@ async fn trapping_timer_is_retried() {
     let client = cluster.client(0);
     deploy(&client, "object").await;
     call(&client, "a", "set", "trap +1 trap").await;
-    until("it was tried twice", || {
-        cluster.server(0).metrics.to_text().contains("timer_lateness_seconds_count 2")
-    })
-    .await;
-    let mut timers = list_timers(&client, "key=a").await;
-    for _ in 0..100 {
-        if timers[0]["tries"] == 2 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        timers = list_timers(&client, "key=a").await;
-    }
-    assert_eq!((timers.len(), &timers[0]["tries"]), (1, &json!(2)));
+    let timers = wait_for_tries(&client, "a", 2).await;
+    assert_eq!(timers.len(), 1);
     assert!(timers[0]["trouble"].as_str().unwrap().contains("trapped"), "{timers:?}");
     assert_eq!(call(&client, "a", "get", "").await, "0");
 }
@@ -187,15 +192,8 @@ async fn startup_failure_counts_as_failed_attempt() {
     // A normal deploy would catch this, but a guest can also fail at startup for reasons that arise later.
     redeploy(&cluster, |spec| spec.limits.memory_bytes = Some(1 << 16)).await;
     set_paused(&cluster, false).await;
-    let mut timers = list_timers(&client, "key=a").await;
-    for _ in 0..500 {
-        if timers[0]["tries"] == 1 {
-            break;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-        timers = list_timers(&client, "key=a").await;
-    }
-    assert_eq!((timers.len(), &timers[0]["tries"]), (1, &json!(1)));
+    let timers = wait_for_tries(&client, "a", 1).await;
+    assert_eq!(timers.len(), 1);
     assert!(timers[0]["trouble"].is_string(), "{timers:?}");
 }
 
@@ -210,7 +208,7 @@ async fn timers_fire_after_handover() {
     cluster.hold(0, [moving_shard]);
     cluster.hand_over(moving_shard, 1).await;
     wait_for_total(&client, &key, "1").await;
-    assert!(cluster.server(1).metrics.to_text().contains("timer_lateness_seconds_count 1"));
+    assert_eq!(count_runs(&cluster, 1), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -284,25 +282,18 @@ async fn timers_recover_from_clock_correction() {
     let cluster = TestCluster::start(1).await;
     let client = cluster.client(0);
     deploy(&client, "object").await;
-    let (server, lateness) = (cluster.server(0), "timer_lateness_seconds_count");
+    let server = cluster.server(0);
     server.router.time.wait_until_known().await;
     let now = server.router.time.now().unwrap();
     server.router.time.set(now + HOUR_MS);
     call(&client, "often", "set", "tick *100 add 1").await;
     call(&client, "failing", "set", "trap +0 trap").await;
-    until("both have run", || server.metrics.to_text().contains(&format!("{lateness} 3"))).await;
+    until_async("it has repeated", async || total(&client, "often").await >= 2).await;
+    let tries = wait_for_tries(&client, "failing", 1).await[0]["tries"].as_u64().unwrap();
     server.router.time.set(now);
-    let initial_runs: u64 = call(&client, "often", "get", "").await.parse().unwrap();
-    let (mut runs, mut tries) = (initial_runs, 0);
-    for _ in 0..400 {
-        runs = call(&client, "often", "get", "").await.parse().unwrap();
-        tries = list_timers(&client, "key=failing").await[0]["tries"].as_u64().unwrap();
-        if runs >= initial_runs + 5 && tries >= 2 {
-            return;
-        }
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-    }
-    panic!("{} runs of one since, and {tries} tries of the other", runs - initial_runs);
+    let runs = total(&client, "often").await;
+    until_async("it repeats again", async || total(&client, "often").await >= runs + 5).await;
+    wait_for_tries(&client, "failing", tries + 1).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -336,7 +327,7 @@ async fn timers_survive_handover_after_state_deletion() {
     cluster.hold(0, [shard_of_str(&key, SHARDS)]);
     cluster.hand_over(shard_of_str(&key, SHARDS), 1).await;
     wait_for_total(&client, &key, "1").await;
-    assert!(cluster.server(1).metrics.to_text().contains("timer_lateness_seconds_count 1"));
+    assert_eq!(count_runs(&cluster, 1), 1);
 }
 
 #[tokio::test(flavor = "multi_thread")]
