@@ -494,7 +494,7 @@ test("large calls, stacks and failed allocations are as in V8", async () => {
 test("the engine's short paths give the results of V8", async () => {
   let exactCount = 0;
   for (let seed = 0; seed < 10 * Number(process.env.SHARDLOOM_RUNS ?? 1); seed++) {
-    const programs = programsOf(seed, 300);
+    const programs = programsOf(seed, 400);
     for (const [index, [outcome, exact]] of (await callEngine("run", programs)).entries()) {
       assert.equal(outcome, outcomeOf(programs[index]), programs[index]);
       if (exact === null) continue;

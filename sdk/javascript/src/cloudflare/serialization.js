@@ -42,6 +42,9 @@ function isJsonPrimitive(value) {
   return typeof value === "string" || typeof value === "boolean" || value === null;
 }
 
+/** The key `$` without its opening quote, because a search stops at each occurrence of its first character. */
+const TYPE_KEY_END = '$"';
+
 /**
  * Serializes most values without walking them in JavaScript, and returns undefined for the others.
  *
@@ -49,7 +52,7 @@ function isJsonPrimitive(value) {
  */
 export function serializePlain(value) {
   const text = exactJson(value);
-  return typeof value === "object" && text !== undefined && (text.includes('"$"') || text.includes('"__proto__"')) ? undefined : text;
+  return typeof value === "object" && text !== undefined && (text.includes(TYPE_KEY_END) || text.includes('__proto__"')) ? undefined : text;
 }
 
 /**
@@ -66,7 +69,7 @@ export function serialize(value, purpose = "storage") {
 /** @param {string} text */
 export function deserialize(text) {
   const parsed = JSON.parse(text);
-  return text.includes('"$"') ? decode(parsed, []) : parsed;
+  return text.includes(TYPE_KEY_END) ? decode(parsed, []) : parsed;
 }
 
 /** @param {unknown} value Anything but an object. */

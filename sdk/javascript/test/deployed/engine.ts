@@ -8,6 +8,9 @@ import { outcomeOf } from "./programs.js";
 
 const DEPTH = 100_000;
 
+// The bundler does not see the globals that generated programs use.
+Object.assign(globalThis, { TextDecoder, TextEncoder });
+
 function nested<T>(inner: T, wrap: (inner: T) => T) {
   for (let level = 0; level < DEPTH; level++) inner = wrap(inner);
   return inner;

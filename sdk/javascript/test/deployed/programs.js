@@ -66,10 +66,19 @@ function jsonTextOf(random) {
   return random.pick([item, () => `[${item()},${item()}]`, () => `{"a":${item()},"__proto__":${item()},"a":${item()}}`])();
 }
 
+/** The engine reads text in words of eight bytes, so two texts differ at any position in or after a word. */
+function textOperationsOf(random) {
+  const [before, after] = ["a", "b"].map((letter) => letter.repeat(random.below(20)));
+  const textOf = () => JSON.stringify(before + random.pick(["", '"', "\\", "\0", "\x1f", " ", "!", "#", "[", "]", "\x7f", "\x80", "\xa2", "ÿ", "€"]) + after);
+  const parse = `(text) => { try { return JSON.parse('"' + text + '"'); } catch (error) { return error.name; } }`;
+  const results = "[one, parse(one), one === other, one < other, one.startsWith(other), (other + one).indexOf(one), new TextDecoder().decode(new TextEncoder().encode(one))]";
+  return `((one, other, parse) => ${results})(${textOf()}, ${textOf()}, ${parse})`;
+}
+
 /** Returns the bodies of functions that return a value. */
 export function programsOf(seed, count) {
   const random = randomOf(seed);
-  const kinds = [() => valueOf(random, 3), () => expressionOf(random, 3), () => `JSON.parse(${JSON.stringify(jsonTextOf(random))})`];
+  const kinds = [() => valueOf(random, 3), () => expressionOf(random, 3), () => `JSON.parse(${JSON.stringify(jsonTextOf(random))})`, () => textOperationsOf(random)];
   return Array.from({ length: count }, (_, index) => `${PRELUDE} return ${kinds[index % kinds.length]()};`);
 }
 
