@@ -5,6 +5,7 @@ import { join, relative, resolve, sep } from "node:path";
 import { decode } from "@jridgewell/sourcemap-codec";
 
 import { isInterface } from "./interfaces.js";
+import { POLYFILLS } from "./polyfills.js";
 
 /** The namespace of the modules that the build generates. */
 export const GENERATED = "shardloom-generated";
@@ -17,7 +18,9 @@ export function placesOf(map, directory, sdk) {
   const own = ["src", "node_modules"].map((part) => join(sdk, part, sep));
   const files = map.sources.map((source) => {
     const path = resolve(directory, source);
-    return isInterface(source) || source.startsWith(`${GENERATED}:`) || own.some((part) => path.startsWith(part)) ? null : relative(directory, path).replaceAll(sep, "/");
+    // In a project, npm installs the SDK's packages beside it.
+    const isSdk = own.some((part) => path.startsWith(part)) || POLYFILLS.test(path);
+    return isInterface(source) || source.startsWith(`${GENERATED}:`) || isSdk ? null : relative(directory, path).replaceAll(sep, "/");
   });
   const ranges = [];
   let last = "";

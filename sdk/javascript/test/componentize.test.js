@@ -3,9 +3,9 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { existsSync } from "node:fs";
-import { mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
+import { cp, mkdir, mkdtemp, readFile, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { dirname, join } from "node:path";
+import { dirname, join, relative } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 
@@ -20,13 +20,30 @@ async function put(path, text) {
 }
 
 /** Builds the handler of a project; gives what went wrong, or the notes. */
-function build(project, env = {}, more = []) {
-  const words = [join(SDK, "bin/componentize.js"), "handler.js", "--out", "out.wasm", ...more];
+function build(project, env = {}, more = [], sdk = SDK) {
+  const words = [join(sdk, "bin/componentize.js"), "handler.js", "--out", "out.wasm", ...more];
   const settings = { cwd: project, env: { ...process.env, SHARDLOOM_PROJECT: project, ...env } };
   return new Promise((done) => {
     execFile(process.execPath, words, settings, (error, _, said) => done(error ? `failed: ${said}` : said));
   });
 }
+
+test("the SDK's own packages defer no top-level code, where npm installs them beside the SDK", { skip }, async (context) => {
+  const project = await mkdtemp(join(tmpdir(), "shardloom-"));
+  context.after(() => rm(project, { recursive: true }));
+  const sdk = join(project, "shardloom-guest");
+  for (const part of ["bin", "engine", "src", "wit", "package.json"]) await cp(join(SDK, part), join(sdk, part), { recursive: true });
+  await cp(join(SDK, "node_modules"), join(project, "node_modules"), { recursive: true, filter: (path) => !/@types|typescript/.test(relative(SDK, path)) });
+  const buildWith = async (start) => {
+    await put(join(project, "handler.js"), `${start}\nimport { serve } from "@shardloom/guest";\nexport const handler = serve(() => Object.keys(parts).join());\n`);
+    return build(project, {}, ["--wit", join(SDK, "../../wit")], sdk);
+  };
+  const modules = ["assert", "buffer", "crypto", "events", "path", "querystring", "stream", "string_decoder", "url", "util", "zlib"];
+  // A module that the handler imports loads later than a global that it mentions.
+  assert.equal(await buildWith(`${modules.map((name) => `import * as ${name} from "node:${name}";`).join("")} const parts = { ${modules} };`), "");
+  assert.equal(await buildWith(`import * as parts from "./shardloom-guest/src/web/request.js";`), "");
+  assert.match(await buildWith(`import { randomBytes } from "node:crypto"; const parts = randomBytes(8);`), /handler\.js:1 generates random numbers/);
+});
 
 test("packages come from the project, and from nowhere else on the machine", { skip }, async () => {
   const above = await mkdtemp(join(tmpdir(), "shardloom-"));
