@@ -45,8 +45,10 @@ impl Source {
             "it exceeds {TEXT_BYTES_MAX} bytes: load it with `sqlite3`, and import that database"
         );
         let extension = path.extension().unwrap_or_default().to_ascii_lowercase();
-        let text = decode(&fs::read(path)?).context("it is not an SQLite database")?;
-        if extension == "csv" || extension == "tsv" || table.is_some() && !is_sql(&text) {
+        let is_csv = extension == "csv" || extension == "tsv";
+        let text = decode(&fs::read(path)?);
+        let text = if is_csv || extension == "sql" { text? } else { text.context(UNKNOWN)? };
+        if is_csv || table.is_some() && !is_sql(&text) {
             let table = table
                 .map_or_else(|| path.file_stem().unwrap_or_default().display().to_string(), str::to_owned);
             return Ok(Source::Csv { file: CsvFile::parse(&text)?, table });
