@@ -183,7 +183,6 @@ def componentize(handler: Path, out: Path, wit: Path, paths: list[Path], world: 
         for section in ["migrations", "settings"]:
             for content in Path(work).glob(f"{ENTRY}.py.{section}"):
                 append_custom_section(out, f"shardloom-{section}", content.read_bytes())
-    print(f"{out}: {out.stat().st_size} bytes")
 
 
 def append_custom_section(component: Path, name: str, content: bytes) -> None:

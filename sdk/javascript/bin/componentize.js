@@ -83,7 +83,6 @@ async function main() {
   if (positionals.length !== 1 || !values.out) throw new Error(USAGE);
   const component = await built(resolve(source), values);
   await writeFile(values.out, component);
-  console.log(`${values.out}: ${component.length} bytes`);
 }
 
 main().catch((error) => {

@@ -6,9 +6,8 @@ import socket
 import subprocess
 import tempfile
 import unittest
-from contextlib import ExitStack, redirect_stdout
+from contextlib import ExitStack
 from functools import cache
-from io import StringIO
 from pathlib import Path
 
 from shardloom_componentize import HERE, componentize, tool, world_of
@@ -55,6 +54,5 @@ def build(source: Path, name: str, packages: list[Path] | None = None) -> Path:
     except SystemExit as missing:
         raise unittest.SkipTest(str(missing)) from None
     component = _directory() / f"{name}.wasm"
-    with redirect_stdout(StringIO()):
-        componentize(source, component, HERE.parent.parent / "wit", packages or [], world_of(source))
+    componentize(source, component, HERE.parent.parent / "wit", packages or [], world_of(source))
     return component
