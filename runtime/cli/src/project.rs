@@ -19,6 +19,8 @@ use crate::workload_names::WorkloadNames;
 
 /// Name of the project's manifest file.
 pub(crate) const PROJECT_FILE: &str = "shardloom.toml";
+const WRANGLER_FILES: [&str; 4] =
+    ["wrangler.toml", "wrangler.json", "wrangler.jsonc", "cloudflare.config.ts"];
 
 /// Contents of the project's manifest file.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
@@ -247,6 +249,16 @@ impl Project {
 
 pub(crate) fn has_manifest(directory: &Path) -> bool {
     directory.join(PROJECT_FILE).exists()
+}
+
+/// Returns whether the Wrangler file defines the project. A `shardloom.toml` without a `language` only adds
+/// options to it.
+pub(crate) fn is_wrangler_project(directory: &Path) -> bool {
+    let has_language = || {
+        let text = decode(&std::fs::read(directory.join(PROJECT_FILE)).ok()?).ok()?;
+        Some(text.parse::<toml::Table>().ok()?.contains_key("language"))
+    };
+    WRANGLER_FILES.iter().any(|name| directory.join(name).exists()) && has_language() != Some(true)
 }
 
 /// Returns whether a shard function argument names the built-in one. A file of that name is `./built-in`.

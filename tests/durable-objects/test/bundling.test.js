@@ -40,6 +40,7 @@ describe("a Wrangler build", () => {
       mkdirSync(dirname(join(project, name)), { recursive: true });
       writeFileSync(join(project, name), text);
     }
+    await assert.rejects(comparison.cluster.command("sdk", "update", project), /a Wrangler project has no SDK to update/);
     await comparison.cluster.command("deploy", project);
     const endpoint = new Endpoint(comparison.deployment.endpoint.address, "built-staging.localhost");
     const responses = await Promise.all(["/public.txt", "/secret.txt"].map((path) => endpoint.request(path)));

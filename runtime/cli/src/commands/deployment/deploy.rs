@@ -19,7 +19,7 @@ use crate::commands::develop::build::wrangler::{PreparedProject, Purpose};
 use crate::commands::develop::build::{BuildPolicy, project_component, resolve_component, wrangler};
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
-use crate::project::{Project, ProjectKind, has_manifest};
+use crate::project::{Project, ProjectKind, has_manifest, is_wrangler_project};
 use crate::prompt::PromptMode;
 use crate::upload::upload;
 
@@ -195,7 +195,7 @@ impl Deploy {
     }
 
     fn build_project(&self, flags: DeployOptions, policy: BuildPolicy) -> anyhow::Result<Vec<BuiltWorkload>> {
-        let is_wrangler = wrangler::is_project(&self.file);
+        let is_wrangler = is_wrangler_project(&self.file);
         let purpose = if self.no_build { Purpose::DeployBuilt } else { Purpose::Build };
         let PreparedProject { root, environment, .. } =
             wrangler::prepare(&self.file, self.env.as_deref(), &flags, purpose).context(NOT_DEPLOYED)?;

@@ -16,7 +16,7 @@ use crate::commands::develop::build::{BuildPolicy, assets, project_components, w
 use crate::deploy_options::DeployOptions;
 use crate::listed_projects::Listing;
 use crate::output;
-use crate::project::{PROJECT_FILE, Project, ProjectKind};
+use crate::project::{PROJECT_FILE, Project, ProjectKind, is_wrangler_project};
 use crate::source::{SourceFile, files};
 
 /// Initial delay before retrying a failed deploy. An election takes about this long.
@@ -74,7 +74,7 @@ struct SourceFingerprint {
 impl ProjectWatcher {
     /// Creates a watcher. Fails if `directory` is not a workload project, or lacks the environment.
     pub fn new(directory: PathBuf, environment: Option<String>) -> anyhow::Result<ProjectWatcher> {
-        if !wrangler::is_project(&directory) {
+        if !is_wrangler_project(&directory) {
             let project = Project::open_as(&directory, ProjectKind::Workload)?;
             if environment.is_some() {
                 project.with_listed(&directory, environment.as_deref())?;
@@ -247,7 +247,7 @@ fn fingerprint(directory: &Path) -> SourceFingerprint {
         let path = listing.root.join(PROJECT_FILE);
         watched.extend(path.metadata().map(|metadata| SourceFile { path, metadata }));
     }
-    if wrangler::is_project(directory) {
+    if is_wrangler_project(directory) {
         watched.extend(wrangler::variable_files(directory));
     }
     let mut fingerprint = SourceFingerprint::default();

@@ -26,7 +26,7 @@ use wasm_encoder::{ComponentSection, CustomSection};
 
 use crate::deploy_options::DeployOptions;
 use crate::global::Global;
-use crate::project::{Language, Project, ProjectKind};
+use crate::project::{Language, Project, ProjectKind, is_wrangler_project};
 
 /// The project subdirectory that holds the WIT files.
 const WIT: &str = "wit";
@@ -59,7 +59,7 @@ impl Build {
         for (directory, project) in project.clone().with_listed(&root, environment.as_deref())? {
             build(&directory, &project)?;
         }
-        if wrangler::is_project(&self.directory) {
+        if is_wrangler_project(&self.directory) {
             wrangler::ensure_one_revision(&root)?;
         }
         let component = project.component_path(&root);

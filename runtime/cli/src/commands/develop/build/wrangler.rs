@@ -6,18 +6,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, bail, ensure};
 use serde::Deserialize;
-use shardloom_api::text::decode;
 
 use super::fingerprint::BuildStatus;
 use super::javascript;
 use crate::commands::develop::new::write_file;
 use crate::commands::develop::sdk;
 use crate::deploy_options::DeployOptions;
-use crate::project::{Language, PROJECT_FILE, Project, ProjectKind};
+use crate::project::{Language, PROJECT_FILE, Project, ProjectKind, is_wrangler_project};
 use crate::sdk_files::{FileSet, contents};
 use crate::source::SourceFile;
 
-const CONFIG_FILES: [&str; 4] = ["wrangler.toml", "wrangler.json", "wrangler.jsonc", "cloudflare.config.ts"];
 const GENERATED_DIRECTORY: &str = ".shardloom/wrangler";
 
 /// The reason for translating a project.
@@ -41,16 +39,6 @@ pub(crate) struct PreparedProject {
     /// Whether the project has a build command of its own, which may write to its directory.
     pub(crate) has_custom_build: bool,
     pub(crate) secrets: BTreeMap<String, String>,
-}
-
-/// Returns whether the Wrangler file defines the project. A `shardloom.toml` without a `language` only adds
-/// options to it.
-pub(crate) fn is_project(directory: &Path) -> bool {
-    let has_language = || {
-        let text = decode(&fs::read(directory.join(PROJECT_FILE)).ok()?).ok()?;
-        Some(text.parse::<toml::Table>().ok()?.contains_key("language"))
-    };
-    CONFIG_FILES.iter().any(|name| directory.join(name).exists()) && has_language() != Some(true)
 }
 
 /// Returns the flags of a deploy that apply to the objects as well as to the Worker.
@@ -82,7 +70,7 @@ pub(crate) fn prepare(
     flags: &DeployOptions,
     purpose: Purpose,
 ) -> anyhow::Result<PreparedProject> {
-    if !is_project(directory) {
+    if !is_wrangler_project(directory) {
         let environment = environment.map(str::to_owned);
         return Ok(PreparedProject { root: directory.to_owned(), environment, ..PreparedProject::default() });
     }

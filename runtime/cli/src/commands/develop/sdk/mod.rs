@@ -18,7 +18,7 @@ use self::wit::WitExport;
 use crate::global::Global;
 use crate::listed_projects::Listing;
 use crate::output;
-use crate::project::{Project, has_manifest};
+use crate::project::{Project, has_manifest, is_wrangler_project};
 
 /// Maximum number of edited files in an error. A formatter changes hundreds.
 const CONFLICTS_SHOWN_MAX: usize = 20;
@@ -71,6 +71,10 @@ impl Sdk {
 impl Update {
     fn run(self, global: &Global) -> anyhow::Result<()> {
         let Update { directory, dry_run, force } = self;
+        ensure!(
+            !is_wrangler_project(&directory),
+            "a Wrangler project has no SDK to update: each build uses that of this binary"
+        );
         // A class without a manifest uses its application's SDK.
         let listing = Listing::find(&directory).ok().flatten().filter(|_| !has_manifest(&directory));
         let directory = listing.map_or(directory, |listing| listing.root);
