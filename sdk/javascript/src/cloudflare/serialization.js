@@ -42,8 +42,12 @@ function isJsonPrimitive(value) {
   return typeof value === "string" || typeof value === "boolean" || value === null;
 }
 
-/** The key `$` without its opening quote, because a search stops at each occurrence of its first character. */
-const TYPE_KEY_END = '$"';
+/**
+ * A search stops at each occurrence of its first character, so the first one rules out most texts without stopping at quotes.
+ *
+ * @param {string} text
+ */
+const mayHaveTypeKey = (text) => text.includes("$") && text.includes('"$"');
 
 /**
  * Serializes most values without walking them in JavaScript, and returns undefined for the others.
@@ -52,7 +56,7 @@ const TYPE_KEY_END = '$"';
  */
 export function serializePlain(value) {
   const text = exactJson(value);
-  return typeof value === "object" && text !== undefined && (text.includes(TYPE_KEY_END) || text.includes('__proto__"')) ? undefined : text;
+  return typeof value === "object" && text !== undefined && (mayHaveTypeKey(text) || text.includes('__proto__"')) ? undefined : text;
 }
 
 /**
@@ -69,7 +73,7 @@ export function serialize(value, purpose = "storage") {
 /** @param {string} text */
 export function deserialize(text) {
   const parsed = JSON.parse(text);
-  return text.includes(TYPE_KEY_END) ? decode(parsed, []) : parsed;
+  return mayHaveTypeKey(text) ? decode(parsed, []) : parsed;
 }
 
 /** @param {unknown} value Anything but an object. */
