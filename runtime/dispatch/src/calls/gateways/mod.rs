@@ -54,6 +54,8 @@ pub struct Gateways {
     requests_max: usize,
     /// The number of requests of all gateways that their instances and their memory allow.
     capacity: usize,
+    /// The name of the limit that determines `capacity`.
+    capacity_limit: &'static str,
     /// The number of requests of all gateways.
     running: Arc<AtomicUsize>,
     overload: Overload,
@@ -127,9 +129,14 @@ impl Gateways {
         let (instances_max, requests_max) = (instances_max.div_ceil(2), limits.gateway_requests_max as usize);
         // An instance grows by about a page in its first requests.
         let fitting_count = limits.guests_memory_bytes_max / 2 / (INSTANCE_BYTES_MIN + (64 << 10));
-        let capacity = instances_max.min(fitting_count as usize).max(1);
+        let (capacity, capacity_limit) = if instances_max <= fitting_count as usize {
+            (instances_max, "instances_max")
+        } else {
+            (fitting_count.max(1) as usize, "guests_memory_bytes_max")
+        };
         let gateways = Arc::new(Gateways {
             capacity,
+            capacity_limit,
             running: Arc::default(),
             overload: Overload::default(),
             by_name: Mutex::default(),
@@ -205,8 +212,8 @@ impl Gateways {
                 return Ok(RequestPermit { _own: own, running: Arc::clone(&self.running) });
             }
             Ok(_) => Problem::at_limit(
-                "instances_max",
-                format!("{name} has its share of the instances that fit into this node's memory"),
+                self.capacity_limit,
+                format!("{name} has its share of this node's instances"),
             ),
             Err(_) => Problem::at_limit(
                 "gateway_requests_max",
