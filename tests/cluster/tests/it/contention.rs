@@ -26,9 +26,10 @@ const COMPUTING: usize = 60;
 /// The script that each of them runs. It takes about 100 ms.
 const COMPUTE_SCRIPT: &str = "busy 80";
 
-/// Memory limit for all guests of a node: enough for about a hundred of the test's thousand or more
-/// instances.
-const GUESTS_BYTES_MAX: &str = "limits.guests_memory_bytes_max=33554432";
+/// Memory limit for all guests of a node: enough for a fraction of the test's thousand keys.
+const GUESTS_BYTES_MAX: u64 = 32 << 20;
+/// The memory of a `word-count` instance: two initial pages, and one for its heap.
+const INSTANCE_BYTES: u64 = 3 * (64 << 10);
 
 /// Returns the number of calls in flight on a node, including those forwarded to it.
 fn calls_in_flight(cluster: &Cluster, node: usize) -> Result<usize> {
@@ -180,7 +181,7 @@ fn cpu_bound_guests_do_not_starve() {
 
 #[test]
 fn memory_limit_evicts_without_failing_calls() {
-    let flags = vec!["--set".to_owned(), GUESTS_BYTES_MAX.to_owned()];
+    let flags = vec!["--set".to_owned(), format!("limits.guests_memory_bytes_max={GUESTS_BYTES_MAX}")];
     with_cluster(
         ClusterOptions::new(1).map(|options| ClusterOptions {
             bootstrap_flags: flags,
@@ -197,7 +198,8 @@ fn memory_limit_evicts_without_failing_calls() {
             }
             let warm: u64 = cluster.metric(0, "shardloom_instances")?;
             let evictions: u64 = cluster.metric(0, "shardloom_instances_evicted_total")?;
-            ensure!(warm < 128 && evictions > 0, "{warm} instances are warm, {evictions} were evicted");
+            let fits = warm * INSTANCE_BYTES <= GUESTS_BYTES_MAX;
+            ensure!(fits && evictions > 0, "{warm} instances are warm, {evictions} were evicted");
             Ok(())
         },
     );
