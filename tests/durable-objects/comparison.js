@@ -44,6 +44,13 @@ export class Comparison {
     return actual;
   }
 
+  /** Sends DELETE to an object that aborts right after it has responded. On workerd, the abort sometimes overtakes the response. */
+  async deleteAndAbort(endpoint, path) {
+    const response = endpoint.request(path, { method: "DELETE" });
+    if (endpoint === this.workerd.endpoint) await Promise.allSettled([response]);
+    else assert.equal((await response).status, 200);
+  }
+
   async #runOnCluster(script) {
     try {
       return await script(this.deployment.endpoint, this.deployment);

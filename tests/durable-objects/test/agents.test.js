@@ -45,8 +45,8 @@ describe("agents", () => {
     const path = "/agents/counter-agent/destroyed";
     const { peer } = await join(endpoint, "destroyed");
     await call(peer, "add", 2);
-    const { text } = await endpoint.request(path, { method: "DELETE" });
-    return { text, isClosed: "code" in (await peer.nextJson()), after: await endpoint.json(path) };
+    await comparison.deleteAndAbort(endpoint, path);
+    return { isClosed: "code" in (await peer.nextJson()), after: await endpoint.json(path) };
   }));
 
   it("fires a schedule once across a failover", async () => {

@@ -36,9 +36,9 @@ describe("cloudflare:workers", () => {
   it("resets an object that aborts", () => comparison.check((endpoint) => endpoint.json("/abort")));
 
   it("aborts after its response", () => comparison.check(async (endpoint) => {
-    const { status } = await endpoint.request("/aborter/later", { method: "DELETE" });
+    await comparison.deleteAndAbort(endpoint, "/aborter/later");
     await until("a new instance", async () => (await endpoint.json("/aborter/later")).calls === 0);
-    return { status };
+    return endpoint.json("/aborter/later");
   }));
 
   it("closes the sockets of an object that aborts", () => comparison.check(async (endpoint) => {
