@@ -1,9 +1,8 @@
 //! Enforces a guest's CPU time limit and the request deadline.
 //!
-//! A running guest is checked on each clock tick. The check adds up its CPU time, and compares that with the
-//! limit. A task yields its thread at the second tick that it meets there, and a long call at every tick.
-//! After a while that call also gives up its time slice. Most calls finish before their first tick and never
-//! read a clock.
+//! A running guest is checked on each clock tick. The check adds up its CPU time, compares that with the
+//! limit, and yields the thread. After a while it also gives up the guest's time slice. Almost all calls
+//! finish before their first tick and never read a clock.
 //!
 //! A guest releases its thread on ticks and whenever it waits for the host, and it may resume on another
 //! thread. Time used by other tasks must not be charged to it, so calls are polled through
@@ -17,7 +16,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use tokio::task;
 use wasmtime::{Trap, UpdateDeadline};
 
 use crate::preempted::PreemptedCall;
@@ -27,10 +25,6 @@ use crate::stop::TimeoutKind;
 /// The CPU time that a call may use without a time slice. Ticks follow the wall clock, so on a busy machine
 /// even the shortest call may see one, and it must not queue behind CPU-bound calls.
 const SHORT_CALL_MAX: Duration = Duration::from_millis(5);
-
-/// The time after its first tick before which a task does not yield. It is less than a tick, and keeps one
-/// tick from counting twice, in an object and then in its gateway.
-const TURN_MIN: Duration = Duration::from_millis(1);
 
 /// Enforces the time limits of the current call. A clone enforces them for another store in the same call.
 #[derive(Debug, Clone)]
@@ -97,7 +91,7 @@ impl TimeLimiter {
         deadline.is_some_and(|deadline| Instant::now() >= deadline)
     }
 
-    /// Decides whether the call continues, yields or is interrupted. Runs on the guest's thread on each tick.
+    /// Interrupts the call or makes it yield. Runs on the guest's thread on each tick.
     pub(crate) fn tick(&mut self) -> wasmtime::Result<UpdateDeadline> {
         let used = self.clock.usage_at_tick();
         if used >= self.run_max {
@@ -107,16 +101,13 @@ impl TimeLimiter {
         if self.is_past_deadline() {
             return self.expire(TimeoutKind::Deadline);
         }
-        if used < SHORT_CALL_MAX && !has_had_turn() {
-            return Ok(UpdateDeadline::Continue(1));
-        }
         let preempted = self.workload.as_ref().and_then(|workload| PreemptedCall::new(workload, used));
         let long_call = (used >= SHORT_CALL_MAX).then(|| Arc::clone(&self.clock.0));
         self.clock.0.cpu_bound.fetch_or(long_call.is_some(), Ordering::Relaxed);
         let pause = async move {
             match long_call {
                 Some(state) => state.time_slice.yield_now().await,
-                None => task::yield_now().await,
+                None => tokio::task::yield_now().await,
             }
             drop(preempted);
         };
@@ -138,24 +129,6 @@ impl TimeLimiter {
         *self.clock.0.expired.lock() = Some(kind);
         Ok(UpdateDeadline::Interrupt)
     }
-}
-
-/// Records a tick, and returns whether the running task has also met this thread's previous one.
-///
-/// A single tick says nothing about a task: it may have just started, or the tick may have passed while it
-/// waited. A yield would cost such a call its place in the CPU's cache. The unit is the task and not the
-/// call, because a busy object runs many short calls in one poll.
-fn has_had_turn() -> bool {
-    thread_local! {
-        /// The task that has met this thread's latest ticks, and the time of the first of them.
-        static TURN: Cell<Option<(Option<task::Id>, Instant)>> = const { Cell::new(None) };
-    }
-    let task = task::try_id();
-    let turn = TURN.get().filter(|(earlier, _)| *earlier == task);
-    if turn.is_none() {
-        TURN.set(Some((task, Instant::now())));
-    }
-    turn.is_some_and(|(_, started_at)| started_at.elapsed() >= TURN_MIN)
 }
 
 impl CpuClock {
@@ -307,30 +280,6 @@ mod tests {
             .await;
     }
 
-    fn yields(limiter: &mut TimeLimiter) -> bool {
-        matches!(limiter.tick().unwrap(), UpdateDeadline::YieldCustom(..))
-    }
-
-    #[tokio::test]
-    async fn task_yields_at_its_second_tick_even_in_another_call() {
-        for _ in 0..3 {
-            let task = tokio::spawn(async {
-                let first = yields(&mut TimeLimiter::new(RUN_MAX));
-                burn(2 * TURN_MIN);
-                [first, yields(&mut TimeLimiter::new(RUN_MAX))]
-            });
-            assert_eq!(task.await.unwrap(), [false, true]);
-        }
-    }
-
-    #[tokio::test]
-    async fn long_call_yields_at_every_tick() {
-        let mut limiter = TimeLimiter::new(Duration::MAX);
-        assert!(!yields(&mut limiter));
-        burn(SHORT_CALL_MAX);
-        assert!(tokio::spawn(async move { yields(&mut limiter) }).await.unwrap());
-    }
-
     #[test]
     fn ignores_earlier_time_of_new_thread() {
         let mut limiter = TimeLimiter::new(RUN_MAX);
@@ -388,7 +337,7 @@ mod tests {
         let clock = CpuClock::default();
         clock.0.cpu_bound.store(true, Ordering::Relaxed);
         let call = Box::pin(async {
-            task::yield_now().await;
+            tokio::task::yield_now().await;
             burn(RUN_MAX);
             std::thread::current().id()
         });

@@ -267,7 +267,7 @@ impl HandlerInstance {
         }
     }
 
-    /// Runs one call against `state`. The guest runs on its own fiber and yields the thread on ticks.
+    /// Runs one call against `state`. The guest runs on its own fiber and yields the thread on every tick.
     ///
     /// Returns the result together with the writes to commit.
     ///

@@ -7,7 +7,7 @@
 //! itself.
 //!
 //! A guest can only harm its own requests. It is compiled in a child process with separate limits. Its calls
-//! run on fibers that yield on clock ticks. Its memory, tables, stack, output and log are all limited.
+//! run on fibers that yield on every clock tick. Its memory, tables, stack, output and log are all limited.
 //!
 //! Modules, in reading order:
 //! - Limits: [`options`] (per host) and [`limits`] (per workload).

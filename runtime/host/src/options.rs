@@ -15,7 +15,7 @@ pub struct HostOptions {
     pub compile: CompileLimits,
     /// The guest stack size, which is the same for all guests.
     pub stack_bytes: usize,
-    /// The interval at which a running guest's time is checked.
+    /// The interval at which a running guest yields its thread.
     pub tick: Duration,
     /// Fuel for one call of a shard function. One unit is about one WebAssembly instruction, and a guest uses
     /// a few hundred million per second.
