@@ -101,6 +101,8 @@ impl TimeLimiter {
         if self.is_past_deadline() {
             return self.expire(TimeoutKind::Deadline);
         }
+        // Even the first tick yields. Otherwise a flood of short calls would never count as preempted, and
+        // other workloads would queue behind it.
         let preempted = self.workload.as_ref().and_then(|workload| PreemptedCall::new(workload, used));
         let long_call = (used >= SHORT_CALL_MAX).then(|| Arc::clone(&self.clock.0));
         self.clock.0.cpu_bound.fetch_or(long_call.is_some(), Ordering::Relaxed);
@@ -260,6 +262,8 @@ mod tests {
     use std::task::{Context, Poll, Waker};
 
     use super::*;
+    use crate::is_cpu_saturated;
+    use crate::scheduler::parallelism;
 
     const RUN_MAX: Duration = Duration::from_millis(100);
 
@@ -278,6 +282,21 @@ mod tests {
         let mut has_waited = false;
         poll_fn(|_| if std::mem::replace(&mut has_waited, true) { Poll::Ready(()) } else { Poll::Pending })
             .await;
+    }
+
+    #[test]
+    fn short_calls_saturate_their_workload() {
+        let mut pauses = Vec::new();
+        for _ in 0..100 * parallelism() {
+            let mut limiter = TimeLimiter { workload: Some("flood".into()), ..TimeLimiter::new(RUN_MAX) };
+            match limiter.tick().unwrap() {
+                UpdateDeadline::YieldCustom(_, pause) => pauses.push(pause),
+                _ => panic!("the call did not yield at its first tick"),
+            }
+        }
+        assert!(is_cpu_saturated("flood"));
+        drop(pauses);
+        assert!(!is_cpu_saturated("flood"));
     }
 
     #[test]
